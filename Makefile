@@ -97,7 +97,7 @@ demo: build
 # The generated parts of the manual, EVENTS.md and SECURITY.md.
 .PHONY: docs
 docs:
-	$(HEAVY) -count=1 -run '^Test(ReferenceIsGenerated|ManualShowsRealOutput|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
+	$(HEAVY) -count=1 -run '^Test(ReferencePageMatches|ManualShowsRealOutput|EventReferenceMatches|DocsListThe|AccessToEveryRoute)' -p 1 \
 	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/health ./events ./reflexes ./reflexes/senses -update
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
@@ -114,9 +114,9 @@ soak: deps
 	$(GOTEST) prebuild pure realtime mission
 	GANGLION_TEST_SEED_FACTOR=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
 	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestRuleActionsStayWithinTheActionBudgetUnderFaults$$' -timeout 2h ./integration/virtual
-	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
+	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestHostKeepsManagingCopiesOnAFullDiskAndRecovers$$' -timeout 0 ./agent
-	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
+	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestDeletedCopiesLeaveNoNetworkNamespacesOrLinksBehind$$' -timeout 0 ./integration
 	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' -timeout 0 ./integration
 
 # The figures of docs/benchmarks.md: whole agents in virtual time, real agents among thousands of
@@ -144,14 +144,14 @@ guide: deps
 
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off. Then common rules of other tools.
 symptoms: deps
-	$(HEAVY) -count=1 -v -run '^Test(Symptoms|CommonRules)$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
+	$(HEAVY) -count=1 -v -run '^Test(EachLibraryRuleHandlesItsFaultOnRealHosts|TypicalMonitSaltAndPM2RulesWorkAsReflexes)$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
 
 # Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
 # Then what their healing costs, on real hosts. Then twice a thousand histories in virtual time.
 partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 partial: deps
-	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
-	$(HEAVY) -count=1 -v -run '^TestHealingDoesNoHarm$$' -timeout 0 ./integration -harm
+	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
+	$(HEAVY) -count=1 -v -run '^TestSelfHealingDoesNotMakeFaultsWorseOnRealHosts$$' -timeout 0 ./integration -harm
 	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestMeshStaysSafeAndSettlesUnderRandomNetworkAndDiskFaults$$' -timeout 0 ./integration/virtual
 	GANGLION_TEST_SEED=$(SEED) GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults$$' -timeout 0 ./integration/virtual
 
@@ -171,7 +171,7 @@ neighbours: deps
 
 # Singletons under 200 pairs of faults; make test-all takes each of the 36 combinations once.
 singletons: deps
-	$(HEAVY) -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
+	$(HEAVY) -count=1 -v -run '^TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults$$' -timeout 0 ./integration -pairs 200
 
 # The action budget, the freeze and the failure gate on real agents; make test-all proves them in virtual time.
 safeguards: deps
@@ -183,13 +183,13 @@ cuts:
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
-	$(HEAVY) -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
+	$(HEAVY) -count=1 -v -run '^TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures$$' -timeout 0 ./integration/install -ingress
 
 # One mesh with all features under deploys and faults for ENDURANCE, from a new seed. Each round leaves a bug report in bin/_artifacts.
 endurance: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 endurance: deps
 	@mkdir -p bin
-	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -tags=heavy -count=1 -v -run '^TestEndurance$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
+	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -tags=heavy -count=1 -v -run '^TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
 
 # The leader's memory under twenty times the writes of endurance, for CHURN.
 memory: deps
@@ -209,7 +209,7 @@ stream: deps
 
 # Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstSuggestedCommand.*)$$' -timeout 0 ./integration/pairs
+	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|FirstSuggestedCommand)' -timeout 0 ./integration/pairs
 	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestRealAgentsKeepDataInvariantsUnderRandomOperations$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
@@ -219,7 +219,7 @@ mirrors: deps
 # PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test-all takes 10 MB. It needs 40 GB.
 # Before that, the cookbook's dump of MariaDB is proved and restored.
 dumps: deps deps-dumps
-	$(HEAVY) -count=1 -v -run '^TestRecipeOfMariaDB$$' -timeout 0 ./integration -mariadb
+	$(HEAVY) -count=1 -v -run '^TestDocumentedMariaDBDumpRecipeBacksUpAndRestores$$' -timeout 0 ./integration -mariadb
 	$(HEAVY) -count=1 -v -run '^TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost$$' -timeout 0 ./integration -dump-mb 10240
 
 # All nine container images, with both drivers; make test-all runs five of them.

@@ -107,7 +107,7 @@ const anyMember = "host handed-on operator local"
 const noPackage = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
 // endpoints lists every route with a harmless request and the callers that may send it.
-// TestAccessIsAsPublished sends the same requests.
+// TestAccessToEveryRouteAndPortMatchesTheSecurityDocument sends the same requests.
 var endpoints = []struct {
 	route, path string
 	body        any

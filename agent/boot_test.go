@@ -77,7 +77,7 @@ func TestEmptyStateFilesAreToleratedAfterReboot(t *testing.T) {
 }
 
 // A power cut leaves zero bytes in place of output, and the list of a job's starts empty.
-func TestOutputAfterAPowerCut(t *testing.T) {
+func TestLogsReportOutputThatWasLostInAPowerCut(t *testing.T) {
 	t.Parallel()
 	h := startMesh(t, 1)[0]
 	h.apply(t, intent.App{Name: "job", Once: true, Run: intent.Run{Command: []string{"sh", "-c", "echo kept; echo gone"}}})

@@ -24,9 +24,9 @@ func socketClient(t *testing.T, h *host) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
-// TestManyInitsMakeOneMesh: each init makes an identity, and the one on disk must
+// TestConcurrentInitRequestsCreateOnlyOneMesh: each init makes an identity, and the one on disk must
 // be that of the mesh that runs.
-func TestManyInitsMakeOneMesh(t *testing.T) {
+func TestConcurrentInitRequestsCreateOnlyOneMesh(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.Init = true })
 	var wg sync.WaitGroup
 	for range 8 {

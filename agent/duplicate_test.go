@@ -58,7 +58,7 @@ func (h *host) changes(t *testing.T) {
 
 // A join whose answer was lost may have enrolled the new name: only the same key can have
 // it again.
-func TestCloneRetriesAJoinWithTheSameKey(t *testing.T) {
+func TestClonedHostReusesItsKeyWhenRetryingAJoinUnderOneName(t *testing.T) {
 	var c clonedHost
 	var ids []string
 	for _, name := range []string{"h4", "h4", "h5"} {

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestLocalConfigOverridesDeclaredRepairPermissions(t *testing.T) {
+func TestAgentConfigOverridesTheRepairsThatAHostBlockAllows(t *testing.T) {
 	const command, web, mail = "/bin/ip link set eth0 up", "web.service", "mail.service"
 	block := intent.Host{LocalRepairs: []string{command, web, mail}}
 	for name, c := range map[string]struct {

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestNoCopyIsLeftBehind: the copies of a leaving host have ended before the host forgets its
+// TestLeavingHostWaitsUntilItsCopiesHaveExited: the copies of a leaving host have ended before the host forgets its
 // mesh.
-func TestNoCopyIsLeftBehind(t *testing.T) {
+func TestLeavingHostWaitsUntilItsCopiesHaveExited(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	slow := sleeper("slow", 1)

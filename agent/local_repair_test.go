@@ -43,7 +43,7 @@ func fileExists(dir, name string) bool {
 	return err == nil
 }
 
-func TestLocalRepairAllowsOnlyItsOwnCommands(t *testing.T) {
+func TestPermissionForOneRepairRuleDoesNotRunCommandsOfOtherRules(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, "h1", func(c *Config) { c.AllowHostBlocks = true })
 	h.init(t)
@@ -63,7 +63,7 @@ func TestLocalRepairAllowsOnlyItsOwnCommands(t *testing.T) {
 	}
 }
 
-func TestRuleWithoutPermissionIsReported(t *testing.T) {
+func TestRepairRuleThatTheHostForbidsIsReportedWithAdvice(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		edit   func(*Config)

@@ -14,7 +14,7 @@ import (
 
 // A follower of an app's output receives each line once, across restarts, and follows the copy
 // when it moves.
-func TestLogsAreFollowedWhereCopiesGo(t *testing.T) {
+func TestFollowedLogsContinueWhenACopyMovesToAnotherHost(t *testing.T) {
 	hosts := startMesh(t, 2)
 	if err := hosts[0].Post(t.Context(), "/v1/hosts/h1/drain", nil, nil, nil); err != nil {
 		t.Fatal(err)

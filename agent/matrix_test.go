@@ -31,7 +31,7 @@ var updateDocs = flag.Bool("update", false, "rewrite the tables of SECURITY.md a
 
 // The generated part of SECURITY.md lies between these lines.
 const (
-	matrixBegin = "<!-- Generated: go test -tags heavy ./agent -run TestAccessIsAsPublished -update -->\n"
+	matrixBegin = "<!-- Generated: go test -tags heavy ./agent -run TestAccessToEveryRouteAndPortMatchesTheSecurityDocument -update -->\n"
 	matrixEnd   = "<!-- End of the generated part. -->\n"
 )
 
@@ -64,9 +64,9 @@ func (c column) at(t *testing.T, h *host) credential {
 	return credential{name: c.name, base: "https://" + h.addr(), client: &http.Client{Transport: tr, Timeout: time.Minute}}
 }
 
-// TestAccessIsAsPublished calls every route and port of real agents as every kind of caller, and
+// TestAccessToEveryRouteAndPortMatchesTheSecurityDocument calls every route and port of real agents as every kind of caller, and
 // compares the outcome with SECURITY.md. The requests are about host h2 and the app "none".
-func TestAccessIsAsPublished(t *testing.T) {
+func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 	t.Parallel()
 	hosts := startStar(t, 3)
 	h1 := hosts[0]

@@ -97,7 +97,7 @@ func awaitVoters(t *testing.T, h *host, n int) api.Mesh {
 	return m
 }
 
-func TestFiveAgentsInOneProcess(t *testing.T) {
+func TestFiveInProcessAgentsFormAMeshAndSpreadCopiesEvenly(t *testing.T) {
 	hosts := startMesh(t, 5)
 	awaitVoters(t, hosts[0], 3)
 	hosts[4].apply(t, sleeper("web", 10))

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 )
 
-func TestCongestionSlowsOnlyALargeMesh(t *testing.T) {
+func TestSignsOfOverloadedVotersSlowAgentsOnlyInALargeMesh(t *testing.T) {
 	for _, c := range []struct {
 		hosts int
 		led   bool

@@ -32,7 +32,7 @@ func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 }
 
 // A permit is charged at once, once for each key, and not if the log refuses its action.
-func TestPermitIsChargedOncePerKey(t *testing.T) {
+func TestRetriedPermitRequestChargesTheActionBudgetOnlyOnce(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	m := h.agent.member.Load()

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-// TestReferenceIsGenerated lists the ports with the defaults that the code has.
-func TestReferenceIsGenerated(t *testing.T) {
+// TestReferencePageMatchesTheCode lists the ports with the defaults that the code has.
+func TestReferencePageMatchesTheCode(t *testing.T) {
 	cfg, ingress := Config{Name: "h1"}, intent.Ingress{}.WithDefaults()
 	if err := cfg.fillDefaults(); err != nil {
 		t.Fatal(err)

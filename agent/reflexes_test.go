@@ -501,7 +501,7 @@ func TestReflexesAreMutedAndReset(t *testing.T) {
 
 // A rule knows the name and the labels of its host. Its webhook posts a body of its own, and the
 // event of a refusal has the receiver's answer.
-func TestReflexPostsItsOwnBody(t *testing.T) {
+func TestRuleWebhookPostsACustomBodyAndReportsARefusal(t *testing.T) {
 	bodies := make(chan string, 1)
 	chat := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

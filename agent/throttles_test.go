@@ -92,9 +92,9 @@ func kill(t *testing.T, pid int, sig syscall.Signal) {
 	}
 }
 
-// TestReflexThrottles: a copy is throttled during the incident, across a restart of the agent,
+// TestReflexThrottlesACopyUntilTheRuleClearsDespiteAnAgentRestart: a copy is throttled during the incident, across a restart of the agent,
 // and released afterwards.
-func TestReflexThrottles(t *testing.T) {
+func TestReflexThrottlesACopyUntilTheRuleClearsDespiteAnAgentRestart(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, hoarder())
@@ -134,9 +134,9 @@ func awaitFree(t *testing.T, pid int) {
 	})
 }
 
-// TestThrottleEnds: a throttle ends with its process and with its rule. A freeze keeps it in
+// TestThrottleEndsWithItsProcessOrRuleButNotDuringAFreeze: a throttle ends with its process and with its rule. A freeze keeps it in
 // place.
-func TestThrottleEnds(t *testing.T) {
+func TestThrottleEndsWithItsProcessOrRuleButNotDuringAFreeze(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, hoarder())

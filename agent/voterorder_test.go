@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// TestOnlyVotersMayStopARaftServer: without a leader, a host accepts only an order with the
+// TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh: without a leader, a host accepts only an order with the
 // seal of the mesh.
-func TestOnlyVotersMayStopARaftServer(t *testing.T) {
+func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	id, cmds, err := enrolment.NewMesh("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)

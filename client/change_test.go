@@ -71,7 +71,7 @@ func TestWaitReportsEachOutcomeOfAnApply(t *testing.T) {
 	}
 }
 
-func TestUnknownOutcomeKeepsItsCause(t *testing.T) {
+func TestChangeErrorWrapsTheCauseOfAnUnknownOutcome(t *testing.T) {
 	agent := newFakeAgent()
 	agent.answer("POST /v1/apply", api.Errorf(api.CodeUnknown, "x"))
 	agent.answer("POST /v1/apps/web/scale", api.ApplyResponse{})
@@ -107,7 +107,7 @@ func TestInvalidDeclarationsReachNoAgent(t *testing.T) {
 }
 
 // A program can apply one Declaration again, or to another mesh, after its files have changed.
-func TestPrepareLeavesTheDeclarationAlone(t *testing.T) {
+func TestPreparingADeploymentDoesNotModifyTheCallersDeclaration(t *testing.T) {
 	d := oneApp()
 	d.Path, d.Intents.Apps[0].Run.Artifact = t.TempDir(), "./web"
 	if err := os.WriteFile(filepath.Join(d.Path, "web"), []byte("#!/bin/sh\n"), 0o755); err != nil {

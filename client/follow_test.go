@@ -69,7 +69,7 @@ func TestLogFollowResumesUntilAccessIsDenied(t *testing.T) {
 	}
 }
 
-func TestAStreamThatNeverBeganFails(t *testing.T) {
+func TestFollowingEventsFailsIfTheFirstRequestIsRefused(t *testing.T) {
 	for _, err := range remoteClient(t, refuses(api.CodeNoLeader)).Events(t.Context(), EventOptions{Follow: true}) {
 		if !isCode(err, api.CodeNoLeader) {
 			t.Error(err)

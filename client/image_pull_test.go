@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestWasRolledBackReadsTheHistory(t *testing.T) {
+func TestRolledBackImageIsRecognizedFromTheAppsHistory(t *testing.T) {
 	good, bad := api.AppVersion{Digest: "good", Outcome: "done"}, api.AppVersion{Digest: "bad", Outcome: "done"}
 	back, failed := api.AppVersion{Digest: "good", Outcome: "done", Back: true}, api.AppVersion{Digest: "bad", Outcome: "rolledback"}
 	for name, c := range map[string]struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestRebuildChoosesMeshAndBackups(t *testing.T) {
+func TestDisasterRecoveryChoosesWhichMeshAndBackupsToRestore(t *testing.T) {
 	list := []savedBackup{
 		{id: "1", mesh: "prod", subject: "mesh", taken: time.Unix(10, 5)}, {id: "2", mesh: "lab", subject: "db/0", taken: time.Unix(20, 0)},
 		{id: "3", mesh: "test", subject: "mesh", taken: time.Unix(30, 0)}, {id: "4", mesh: "prod", subject: "mesh", taken: time.Unix(40, 0)},
@@ -82,7 +82,7 @@ func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 	}
 }
 
-func TestRebuildLeavesARunningMeshAlone(t *testing.T) {
+func TestRecoveryFromBackupRefusesAMeshThatAlreadyHasApps(t *testing.T) {
 	w := topologytest.NewWorld(t)
 	w.Put(topologytest.NewApp("web", 1))
 	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
@@ -91,7 +91,7 @@ func TestRebuildLeavesARunningMeshAlone(t *testing.T) {
 	}
 }
 
-func TestRebuildNamesAppsThatDoNotReturn(t *testing.T) {
+func TestRebuildListsBackedUpAppsThatTheMeshSnapshotLacks(t *testing.T) {
 	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
 	err := r.planRestore(topology.New(), map[string]savedBackup{
 		"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)},

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSourcesAreComparedByLinesUnlessPrivateOrBinary(t *testing.T) {
+func TestDiffOfAppFilesShowsLinesUnlessPrivateOrBinary(t *testing.T) {
 	var in intent.Intents
 	for _, v := range []string{"1", "2"} {
 		dir := t.TempDir()
@@ -43,7 +43,7 @@ func TestSourcesAreComparedByLinesUnlessPrivateOrBinary(t *testing.T) {
 	}
 }
 
-func TestABadSourceIsRefusedWithItsField(t *testing.T) {
+func TestInvalidLocalSourcePathIsRefusedWithItsFieldName(t *testing.T) {
 	file := writeFile(t, filepath.Join(t.TempDir(), "a"), "")
 	for want, app := range map[string]intent.App{
 		"app.web.files./a.source: stat":                                {Files: map[string]intent.File{"/a": {Source: file + "-missing"}}},

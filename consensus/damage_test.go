@@ -130,7 +130,7 @@ func damagedServerBeginsAnew(t *testing.T) {
 }
 
 // A flipped byte in the log either loses no entry or makes the server restart under a new id.
-func TestFlippedByteIsFound(t *testing.T) {
+func TestFlippedByteInTheRaftLogLosesNoEntryOrForcesANewServerID(t *testing.T) {
 	synctest.Test(t, flippedByteIsFound)
 }
 
@@ -258,7 +258,7 @@ func TestVoterWithoutItsLogDoesNotVote(t *testing.T) {
 }
 
 // Releases up to the first wrote the id into a file alone, and no checksums.
-func TestLogOfAnEarlierReleaseKeepsItsID(t *testing.T) {
+func TestRaftStoreOfAnEarlierReleaseKeepsItsServerID(t *testing.T) {
 	dir := t.TempDir()
 	n := fileNode(t, dir)
 	if err := n.Bootstrap(); err != nil {

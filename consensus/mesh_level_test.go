@@ -62,7 +62,7 @@ func TestVotersOfTwoReleasesInteroperate(t *testing.T) {
 }
 
 // Voters can go back to the earlier release for one day, unless a new feature is used.
-func TestMeshLevelRisesOnlyAfterADay(t *testing.T) {
+func TestRaftFeatureLevelRisesAfterAllVotersHaveSupportedItForADay(t *testing.T) {
 	var l levelTracker
 	if _, noted := l.levelInTerm(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
@@ -163,7 +163,7 @@ func TestFeatureLevelCheckWaitsToHearOfAVotersUpgrade(t *testing.T) {
 }
 
 // A command with features of two levels needs the higher one.
-func TestCommandNeedsTheHighestMeshLevelOfItsFeatures(t *testing.T) {
+func TestRaftCommandIsRefusedUnlessAllVotersSupportItsNewestField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) {

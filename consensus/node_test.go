@@ -45,7 +45,7 @@ func run(t *testing.T, n *Node) (stop func() error) {
 	return func() error { cancel(); return <-done }
 }
 
-func TestConfigIsChecked(t *testing.T) {
+func TestInvalidRaftNodeConfigIsRefused(t *testing.T) {
 	tr := consensustest.NewNetwork().Transport("a:1")
 	for want, cfg := range map[string]Config{
 		"dir is missing":      {Addr: "a:1", Transport: tr},
@@ -165,9 +165,9 @@ func TestBootstrapCutShortCanBeRepeated(t *testing.T) {
 	}
 }
 
-// TestDiskThatFailsAtTheStart: raft saves its term while it starts. If that fails, the server
+// TestDiskFailureAtRaftStartupReturnsAnErrorWithoutHanging: raft saves its term while it starts. If that fails, the server
 // returns an error and does not hang.
-func TestDiskThatFailsAtTheStart(t *testing.T) {
+func TestDiskFailureAtRaftStartupReturnsAnErrorWithoutHanging(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := consensustest.NewStore()
 		open := func() *Node {
@@ -226,7 +226,7 @@ func TestStoppedNodeReportsNoRole(t *testing.T) {
 	})
 }
 
-func TestRejectionIsAResultNotAnError(t *testing.T) {
+func TestRejectedRaftCommandIsReturnedAsAResultNotAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		n := r.found("h1").node

@@ -144,7 +144,7 @@ func TestLeadershipChannelFiresOnlyOnChange(t *testing.T) {
 	})
 }
 
-func TestChangedIsLevelTriggered(t *testing.T) {
+func TestChangedChannelFiresForPastChangesButNotForHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		n := r.found("h1").node

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestRaftTimeoutsOfACPUStarvedServer(t *testing.T) {
+func TestRaftTimeoutsAreStretchedOnACPUStarvedServer(t *testing.T) {
 	for _, ledLast := range []bool{false, true} {
 		c := Config{}
 		c.applyDefaults()

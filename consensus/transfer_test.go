@@ -121,7 +121,7 @@ func TestCommitWatchdogTimesOutOnlyStuckLeader(t *testing.T) {
 }
 
 // Sending one entry takes longer than the timeouts for a response and for a hung disk.
-func TestLargeEntryOnASlowLink(t *testing.T) {
+func TestLargeRaftEntryCommitsOnASlowLinkWithoutAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := wired(t, func(p *wirePort) { p.rate = 100 << 10 })
 		leader := r.mesh(3)

@@ -30,7 +30,7 @@ func overTCP(t *testing.T, name string) (*Node, Candidate, func() error) {
 	return n, Candidate{ID: n.ServerID(), Addr: addr, Host: name, Alive: true, Since: time.Now()}, run(t, n)
 }
 
-func TestThreeServersOverTCP(t *testing.T) {
+func TestThreeRaftServersFormAClusterOverTCP(t *testing.T) {
 	var nodes []*Node
 	var cands []Candidate
 	for i := range 3 {

@@ -46,7 +46,7 @@ func (r *rig) backUp(h *rigHost) (putBack func()) {
 
 // A voter with a log from a backup must not help a lagging voter to forget a write. The
 // lagging voter and the current one keep their votes.
-func TestVoterWithAnOlderLogDoesNotVote(t *testing.T) {
+func TestVoterWhoseLogWasRestoredFromABackupDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, hosts := watermarkRig(t, 3)
 		leader, lagging, restored := hosts[0], hosts[1], hosts[2]
@@ -106,7 +106,7 @@ func TestRaftLogFromABackupIsUsedAsLastResort(t *testing.T) {
 }
 
 // A follower that was sent a snapshot has applied entries that its log never held.
-func TestInstalledSnapshotCountsTowardsTheLogWatermark(t *testing.T) {
+func TestRaftLogRollbackCheckCountsTheEntriesOfAnInstalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		writtenServer(t, dir)

@@ -79,7 +79,7 @@ func (c *queuedConn) forward(queue <-chan packet) {
 
 // A backlog gets through 320 kbit/s, each event once, and leaves the uplink free for
 // reports and gossip half of the time.
-func TestBacklogOverSlowUplink(t *testing.T) {
+func TestEventBacklogIsDeliveredWithoutSaturatingASlowUplink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := startServer(t, ServerConfig{Name: "h1", Mesh: "main", InProcessOnly: true})
 		nc, _ := client(t, "", nats.InProcessServer(s))

@@ -40,7 +40,7 @@ func TestUnwritableCursorIsLoggedOnce(t *testing.T) {
 	}
 }
 
-func TestMetricEventsRarelyWriteTheCursor(t *testing.T) {
+func TestPublishPositionIsRarelySavedForMetricEvents(t *testing.T) {
 	dir := t.TempDir()
 	p := &Publisher{ledger: &deliveryLedger{}, cursor: openPublishCursor(dir)}
 	for _, step := range []struct {

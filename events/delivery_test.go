@@ -251,7 +251,7 @@ func TestResendingIsBounded(t *testing.T) {
 
 // The events that a server of the user refuses stay unsent over a restart, and are named. Others
 // pass. Once they are allowed, all of them arrive, and no other comes again.
-func TestRefusedEventsStayUnsent(t *testing.T) {
+func TestEventsRefusedByNATSSurviveARestartAndAreSentOnceAllowed(t *testing.T) {
 	options := func(port int, deny ...string) *server.Options {
 		return &server.Options{Host: "127.0.0.1", Port: port, NoSigs: true, NoLog: true, Users: []*server.User{
 			{Username: "agent", Password: "pw", Permissions: &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{">"}, Deny: deny}}},

@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite EVENTS.md")
 
 const docsHead = `# Events
 
-Generated from the structs of this package; ` + "`go test ./events -run TestDocs -update`" + ` regenerates it.
+Generated from the structs of this package; ` + "`go test ./events -run TestEventReferenceMatchesTheEventTypes -update`" + ` regenerates it.
 
 Each event is one CloudEvents 1.0 message in structured JSON. On NATS it is published on the subject shown, with the headers
 ` + "`Content-Type: application/cloudevents+json`" + `, ` + "`Nats-Msg-Id`" +
@@ -38,7 +38,7 @@ Attributes that a later version adds are to be ignored by readers that do not kn
 `
 
 // EVENTS.md matches the code.
-func TestDocs(t *testing.T) {
+func TestEventReferenceMatchesTheEventTypes(t *testing.T) {
 	docs := structDocs(t)
 	var b strings.Builder
 	var attrs strings.Builder
@@ -75,7 +75,7 @@ func TestDocs(t *testing.T) {
 	}
 	got, err := os.ReadFile("EVENTS.md")
 	if err != nil || string(got) != b.String() {
-		t.Errorf("EVENTS.md is not what the code says (%v); run go test ./events -run TestDocs -update", err)
+		t.Errorf("EVENTS.md is not what the code says (%v); run go test ./events -run TestEventReferenceMatchesTheEventTypes -update", err)
 	}
 }
 

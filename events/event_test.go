@@ -163,7 +163,7 @@ func TestInvalidEventsAreRefused(t *testing.T) {
 
 func nan() float64 { zero := 0.0; return zero / zero }
 
-func TestLargeDataIsReplacedNotRefused(t *testing.T) {
+func TestOversizedEventPayloadIsOmittedButTheEventIsRecorded(t *testing.T) {
 	r := open(t, t.TempDir())
 	e := mustAppend(t, r, New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("é\x00", MaxData)}))
 	var o Omitted

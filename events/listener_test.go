@@ -133,7 +133,7 @@ func TestListenerSkipsForgedEvents(t *testing.T) {
 
 // When the server stops, every Listen returns an error. Listen fails without a server, and
 // works again once the server is back.
-func TestListenerLosesItsServer(t *testing.T) {
+func TestListenFailsWhileTheNATSServerIsDownAndWorksAfterwards(t *testing.T) {
 	cfg := serverConfig(t, newTestCA(t), "h1")
 	cfg.Port = freePorts(t, 1)[0]
 	s, stop := startServer(t, cfg)

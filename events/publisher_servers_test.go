@@ -21,7 +21,7 @@ import (
 // A voter's agent restarts, its server with it: subscribers on other hosts,
 // whose connections never broke, have every event all the same, because the
 // publisher lets the routes come back first.
-func TestVoterRestartsUnderRemoteSubscribers(t *testing.T) {
+func TestSubscribersOnOtherHostsMissNoEventWhenAVoterRestarts(t *testing.T) {
 	ca := newTestCA(t)
 	ports := freePorts(t, 3)
 	config := func(i int) ServerConfig {
@@ -152,7 +152,7 @@ func TestSilentServerDoesNotHoldUpShutdown(t *testing.T) {
 }
 
 // The end of the agent does not wait for a resolver that never answers.
-func TestSilentResolverDoesNotHoldUpShutdown(t *testing.T) {
+func TestHangingDNSLookupDoesNotDelayPublisherShutdown(t *testing.T) {
 	asked, ended := make(chan struct{}, 100), make(chan struct{})
 	before := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = before })
@@ -184,7 +184,7 @@ func TestSilentResolverDoesNotHoldUpShutdown(t *testing.T) {
 }
 
 // An event that a server of the mesh refuses does not block later events.
-func TestRefusedEventsDoNotBlock(t *testing.T) {
+func TestEventRefusedByNATSDoesNotBlockLaterEvents(t *testing.T) {
 	ca := newTestCA(t)
 	cfg := serverConfig(t, ca, "h1")
 	cfg.Voter = func(string, net.Addr) bool { return false }

@@ -212,7 +212,7 @@ func TestFollowerWaitsForTheNextEventIfTheLogsTailWasLost(t *testing.T) {
 	})
 }
 
-func TestCursorSurvivesATornWrite(t *testing.T) {
+func TestEventPublishCursorSurvivesATornWrite(t *testing.T) {
 	dir := t.TempDir()
 	c := openPublishCursor(dir)
 	for _, seq := range []uint64{3, 8, 12} {

@@ -56,7 +56,7 @@ func ask(told []Event, about ...string) string {
 	return strings.Join(out, " ")
 }
 
-func TestRootCauseSearchExplainsAState(t *testing.T) {
+func TestRootCauseSearchFindsTheEventsBehindTheCurrentState(t *testing.T) {
 	told := tale(t, `
 		applied  -        h1 10 intent/web  applied
 		placed   applied  h1 12 app/web/0   placed

@@ -151,7 +151,7 @@ func TestForeignPacketsAndHostsAreKeptOut(t *testing.T) {
 	}
 }
 
-func TestNameConflictsKeepTheNewestAndExpire(t *testing.T) {
+func TestLatestHostNameConflictIsReportedUntilItExpires(t *testing.T) {
 	c := conflictTracker{ch: make(chan error, 1)}
 	now := time.Now()
 	first, second := &ConflictError{Addr: "a", Refused: true}, &ConflictError{Addr: "b", Refused: true}

@@ -47,7 +47,7 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 // The largest accepted tags must fit into the encoding of the libraries.
-func TestLargestTagsFit(t *testing.T) {
+func TestLargestAcceptedTagsFitIntoTheGossipEncoding(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		tags := map[string]string{}
 		cfg := m.config(1)

@@ -87,7 +87,7 @@ func TestGossipOverRealSocketsSpreadsJoinsHealthAndFailures(t *testing.T) {
 	t.Logf("death seen by all in %v", took)
 }
 
-func TestRealSocketsRefuseAnotherMeshAndANameTaken(t *testing.T) {
+func TestJoinOverRealSocketsRefusesAForeignMeshOrDuplicateName(t *testing.T) {
 	t.Parallel()
 	hosts := realMesh(t, 2)
 	other := loopback("h3", hosts...)

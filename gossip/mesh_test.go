@@ -248,7 +248,7 @@ func TestPacketLossMarksNoHostFailed(t *testing.T) {
 	})
 }
 
-func TestLeaveIsNoFailure(t *testing.T) {
+func TestHostThatLeavesIsNotMarkedAsFailed(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -289,7 +289,7 @@ func TestInterruptedLeaveStillCompletes(t *testing.T) {
 
 // A host that missed a leave sees a failure. It learns of the leave from the others at once,
 // before the next regular exchange.
-func TestMissedLeaveIsLearnt(t *testing.T) {
+func TestHostThatMissedALeaveMessageLearnsOfItFromOthers(t *testing.T) {
 	for range 20 {
 		inMesh(t, func(m *mesh) {
 			hosts := m.five()
@@ -307,7 +307,7 @@ func TestMissedLeaveIsLearnt(t *testing.T) {
 	}
 }
 
-func TestRemoveTurnsFailedIntoLeft(t *testing.T) {
+func TestRemovingAFailedHostChangesItsGossipStatusToLeft(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		hosts[4].stop()
@@ -342,7 +342,7 @@ func TestHostTagsReachAllMembers(t *testing.T) {
 }
 
 // Nobody reads the channels of h1. Membership updates continue on h1 and on the others.
-func TestStalledConsumerStallsNothing(t *testing.T) {
+func TestUnreadNotificationChannelsDoNotBlockMembershipUpdates(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		_, _ = hosts[0].Changed(), hosts[0].WatchNameConflicts()
@@ -367,7 +367,7 @@ func TestChangedChannelIsClosedWhenAMemberStops(t *testing.T) {
 
 // A host leaves and joins again under its name, while others are cut off and remember only its leave. When they return,
 // their record must not make it count as left for ever.
-func TestRejoinOutlastsAStaleLeave(t *testing.T) {
+func TestRejoinedHostStaysAMemberDespiteStaleGossipOfItsLeave(t *testing.T) {
 	for range 10 {
 		inMesh(t, func(m *mesh) {
 			hosts := m.five()

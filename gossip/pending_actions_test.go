@@ -27,9 +27,9 @@ func said(host string, at time.Time, names ...string) []byte {
 	return c.Message()[1:]
 }
 
-// TestPendingActionsCountOncePerHost: each host counts once per action name, for a minute, however often and by
+// TestHostThatGossipsAPendingActionIsCountedOnceAndForAMinute: each host counts once per action name, for a minute, however often and by
 // whichever host its announcement is relayed.
-func TestPendingActionsCountOncePerHost(t *testing.T) {
+func TestHostThatGossipsAPendingActionIsCountedOnceAndForAMinute(t *testing.T) {
 	tab := newWishTable(5)
 	w, now := &tab.pending, time.Now()
 	hear := func(host string, age time.Duration, names ...string) {
@@ -79,9 +79,9 @@ func TestPendingActionsAreNotRelayedForEver(t *testing.T) {
 	}
 }
 
-// TestPendingActionsAreBounded: a holder of the key can make a host store only a bounded number of
+// TestGossipStoresABoundedNumberOfActionAnnouncements: a holder of the key can make a host store only a bounded number of
 // pending actions, each for at most a minute.
-func TestPendingActionsAreBounded(t *testing.T) {
+func TestGossipStoresABoundedNumberOfActionAnnouncements(t *testing.T) {
 	tab := newWishTable(5)
 	w, now := &tab.pending, time.Now()
 	for i := range 3 * maxTrackedActions {

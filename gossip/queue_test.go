@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestQueueLosesNothing: broadcasts of one length are all sent, though the first has
+// TestBroadcastQueueSendsAllMessagesAfterOneIsReplaced: broadcasts of one length are all sent, though the first has
 // replaced the only one in the queue.
-func TestQueueLosesNothing(t *testing.T) {
+func TestBroadcastQueueSendsAllMessagesAfterOneIsReplaced(t *testing.T) {
 	q := newBroadcastQueue(func() int { return 2 })
 	for _, name := range []string{"a", "a", "b", "c"} {
 		q.QueueBroadcast(&pendingBroadcast{7, []pendingAction{{hostHash(name), time.Now()}}})

@@ -95,7 +95,7 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 }
 
 // Passing a record back and forth must not age it.
-func TestRelayingDoesNotAgeARecord(t *testing.T) {
+func TestGossipRecordKeepsItsCreationTimeWhenRelayed(t *testing.T) {
 	now := epoch0.Add(12345 * time.Millisecond)
 	e := entry{vitalsRecord: vitalsRecord{host: 1}, created: epoch0}
 	for range 100 {

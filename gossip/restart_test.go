@@ -174,7 +174,7 @@ func TestSeedsMergeTwoPartitions(t *testing.T) {
 	})
 }
 
-func TestHostThatIsItsOwnSeed(t *testing.T) {
+func TestHostThatIsItsOwnSeedReportsNeitherAJoinNorAnError(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		h := m.start(m.config(1, 1))
 		pass(time.Minute)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSamplerReadsThisHost(t *testing.T) {
+func TestSamplerMeasuresCPUMemoryAndDiskOfTheRealHost(t *testing.T) {
 	s := NewSampler(t.TempDir())
 	v := s.Sample(context.Background())
 	for name, g := range map[string]float64{"memory": v.Memory, "disk": v.Disk, "cpu": v.CPU} {
@@ -66,7 +66,7 @@ func TestSamplerReadsPressureStallFiles(t *testing.T) {
 }
 
 // A data directory that is gone, and a context that has ended, leave gaps only.
-func TestSamplerToleratesWhatIsMissing(t *testing.T) {
+func TestSamplerStillMeasuresMemoryIfTheDataDirIsMissing(t *testing.T) {
 	s := NewSampler(filepath.Join(t.TempDir(), "gone"))
 	v := s.Sample(context.Background())
 	if v.Disk != Unmeasured || v.Memory <= 0 {

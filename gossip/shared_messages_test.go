@@ -70,7 +70,7 @@ func TestSharedMessagesReachAllHosts(t *testing.T) {
 	})
 }
 
-func TestSharedMessagesAreBounded(t *testing.T) {
+func TestOversizedOrMalformedGossipMessagesAreIgnored(t *testing.T) {
 	tb := newVitalsTable("h1", func() {})
 	heard := 0
 	tb.sharedMessages.onReceive = func([]byte) { heard++ }
@@ -89,9 +89,9 @@ func TestSharedMessagesAreBounded(t *testing.T) {
 	}
 }
 
-// TestSharedMessageThatPanicsIsDropped: a note reaches a host by gossip and in each exchange of state, and
+// TestGossipMessageWhoseHandlerPanicsDoesNotBlockLaterOnes: a note reaches a host by gossip and in each exchange of state, and
 // the host panics on it. It stays a member and hears other notes (S14).
-func TestSharedMessageThatPanicsIsDropped(t *testing.T) {
+func TestGossipMessageWhoseHandlerPanicsDoesNotBlockLaterOnes(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		sender, k := keepNotes(hosts[0]), &keeper{host: hosts[1]}

@@ -66,7 +66,7 @@ func TestNewerEntryReplacesTheOlderOneInTheBroadcastQueue(t *testing.T) {
 	}
 }
 
-func TestOutdatedVitalsAreNotRelayed(t *testing.T) {
+func TestGossipDoesNotRelayOutdatedHealthDataOfAHost(t *testing.T) {
 	tab, woken := newTestTable()
 	now := time.Now()
 	tab.receive([]entry{heard(1, 5, 1, now)}, now, true)
@@ -88,7 +88,7 @@ func TestOutdatedVitalsAreNotRelayed(t *testing.T) {
 	}
 }
 
-func TestForgedOwnVitalsAreRefuted(t *testing.T) {
+func TestHostRefutesForgedGossipAboutItsOwnHealth(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	tab.publish(Vitals{Bits: 1}, now)
@@ -209,7 +209,7 @@ func TestDelegateSurvivesArbitraryInput(t *testing.T) {
 }
 
 // Serf's messages go first and vitals never overflow a packet.
-func TestVitalsUseLeftoverPacketSpace(t *testing.T) {
+func TestHostHealthGossipUsesOnlyLeftoverPacketSpace(t *testing.T) {
 	const overhead = 3
 	now := time.Now()
 	for limit := range 1400 {
@@ -232,7 +232,7 @@ func TestVitalsUseLeftoverPacketSpace(t *testing.T) {
 	}
 }
 
-func TestAckCarriesOwnVitals(t *testing.T) {
+func TestGossipPingAckCarriesTheSendersHealthData(t *testing.T) {
 	a, _ := newTestDelegate()
 	b, _ := newTestDelegate()
 	b.table.self = 99

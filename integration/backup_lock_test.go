@@ -31,7 +31,7 @@ func TestRequestsWaitForALockedRepository(t *testing.T) {
 	}
 }
 
-func TestMeshIsBackedUpWhileACheckWaitsForALock(t *testing.T) {
+func TestMeshIsBackedUpWhileARepositoryCheckWaitsForALock(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start()

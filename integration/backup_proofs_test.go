@@ -165,7 +165,7 @@ const idleApp = `app "idle" {
 }
 `
 
-func TestBackupVerifyLeavesInodesToTheApps(t *testing.T) {
+func TestBackupVerificationDoesNotExhaustTheInodesOfTheDisk(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 2)
 	disk := m.Hosts[0].DataDir()
@@ -201,7 +201,7 @@ func TestBackupVerifyLeavesInodesToTheApps(t *testing.T) {
 }
 
 // The service web is pruned, and api takes over its volume.
-func TestServiceNamesTheBackupsOfAVolumeThatItTookOver(t *testing.T) {
+func TestBackupCommandsAcceptTheComposeServiceThatTookOverAVolume(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start()

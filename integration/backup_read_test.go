@@ -78,7 +78,7 @@ func TestStalledBackupDownloadsAreCancelled(t *testing.T) {
 	}
 }
 
-func TestConfinedTokenDoesNotSeeTheRepository(t *testing.T) {
+func TestConfinedTokenIsNeverShownTheBackupRepositoryLocation(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start(photosApps)

@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-var withMariaDB = flag.Bool("mariadb", false, "run TestRecipeOfMariaDB")
+var withMariaDB = flag.Bool("mariadb", false, "run TestDocumentedMariaDBDumpRecipeBacksUpAndRestores")
 
 // dumpRecipe is a database with its dump of the cookbook. The scripts run in its STATE_DIR.
 type dumpRecipe struct {
@@ -109,7 +109,7 @@ const mariadbFields = `run {
   }
   stop { grace = "1m" }`
 
-func TestRecipeOfMariaDB(t *testing.T) {
+func TestDocumentedMariaDBDumpRecipeBacksUpAndRestores(t *testing.T) {
 	t.Parallel()
 	if !*withMariaDB {
 		t.Skip("needs MariaDB: make dumps runs it")

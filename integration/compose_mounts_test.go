@@ -39,7 +39,7 @@ func (p mountsProject) says(app, script, want string) {
 	}
 }
 
-func TestWritableMountsOfAComposeFile(t *testing.T) {
+func TestWritableComposeMountsKeepOwnersModesAndWrittenFiles(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	p := mountsProject{t, r.Hosts[0]}

@@ -65,7 +65,7 @@ func netnsOfCopy(c topology.CopyStatus) string { return fmt.Sprintf("/proc/%d/ns
 
 // Copies start, are killed and are deleted, beside one that stays and listens on its loopback alone.
 // GANGLION_TEST_NETWORKS says how many; make soak asks for 1,000.
-func TestNetworksLeaveNothingBehind(t *testing.T) {
+func TestDeletedCopiesLeaveNoNetworkNamespacesOrLinksBehind(t *testing.T) {
 	t.Parallel()
 	const atOnce = 20
 	total, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_NETWORKS"), "40"))

@@ -97,7 +97,7 @@ func startHelper(t *testing.T, h *rig.Host, name, log, addr string) *exec.Cmd {
 
 // NATS is gone for a minute while things happen: afterwards the recorders and a
 // subscriber that was there before have every event, and no workload noticed.
-func TestNATSStoppedForAMinute(t *testing.T) {
+func TestOneMinuteNATSOutageLosesNoEventAndAffectsNoApp(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	h := r.Hosts[0]

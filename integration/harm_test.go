@@ -29,7 +29,7 @@ const (
 )
 
 // The sample on real hosts of virtual.TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults.
-func TestHealingDoesNoHarm(t *testing.T) {
+func TestSelfHealingDoesNotMakeFaultsWorseOnRealHosts(t *testing.T) {
 	if !*harmTrial {
 		t.Skip("takes minutes: make partial runs it")
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestImages takes container images through their life with the process driver.
-func TestImages(t *testing.T) {
+// TestImagesRunThroughTheirLifecycleWithTheProcessDriver takes container images through their life with the process driver.
+func TestImagesRunThroughTheirLifecycleWithTheProcessDriver(t *testing.T) {
 	t.Parallel()
 	for _, names := range imagelife.Batches() {
 		t.Run(strings.Join(names, ","), func(t *testing.T) {

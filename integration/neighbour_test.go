@@ -14,7 +14,7 @@ import (
 )
 
 // With br_netfilter, the frames between two guests of a host's bridge pass its forward hook.
-func TestGuestsOnABridgeStayConnected(t *testing.T) {
+func TestAgentFirewallDoesNotCutOffVMsOnAHostBridge(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/sys/net/bridge"); err != nil {
 		t.Skip("needs the module br_netfilter")

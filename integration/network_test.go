@@ -153,7 +153,7 @@ func askImage(ctx context.Context, netns, image, addr string) (images.Answer, er
 }
 
 // One host runs two PostgreSQL at port 5432, and one copy of nginx at port 80 that is updated under requests.
-func TestImagesWithFixedPorts(t *testing.T) {
+func TestImagesWithFixedPortsShareAHostAndAreUpdated(t *testing.T) {
 	t.Parallel()
 	postgres, nginx := images.Archive(t, "postgres"), images.Archive(t, "nginx")
 	r := rig.New(t, 1)

@@ -19,7 +19,7 @@ func trio(version string) string {
 }
 
 // otherApps declares a per_host app, an app with a volume and a job. A singleton would add
-// the wait for its lease; TestCommandsWithAHostMissing covers it in virtual time.
+// the wait for its lease; TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained covers it in virtual time.
 func otherApps(version string) string {
 	return fmt.Sprintf(`
 app "each" {

@@ -127,7 +127,7 @@ func testOutputWithoutAnAgent(t *testing.T, r *rig.Rig) {
 	}
 }
 
-func TestOutputIsKept(t *testing.T) {
+func TestLogsSurviveJobRunsRollbacksAndAgentDowntime(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 2, 1)
 	testOutputOfRuns(t, r.Hosts[0])

@@ -137,7 +137,7 @@ func TestHostsThatShareANATAddressFormAMeshOnTheirOwnAddresses(t *testing.T) {
 	}
 }
 
-func TestJoinIsRefusedOverASharedAddress(t *testing.T) {
+func TestJoinIsRefusedIfTheSeedAdvertisesANATAddressThatBothHostsHave(t *testing.T) {
 	t.Parallel()
 	r := desktopMachines(t, 2)
 	first, second := r.Hosts[0], r.Hosts[1]

@@ -160,7 +160,7 @@ func TestServicePortFollowsThePrimary(t *testing.T) {
 }
 
 // With a network of its own, the address of an app also leads undeclared ports to all ready copies.
-func TestServicePortFollowsThePrimaryInOwnNetworks(t *testing.T) {
+func TestServicePortFollowsThePrimaryAcrossNetworkNamespaces(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	h1, h2, lan := besideALAN(t)

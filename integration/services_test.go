@@ -34,7 +34,7 @@ type traffic struct {
 const trafficCopies = 4
 
 // A client calls a service address 200 times a second through everything that moves or ends copies.
-func TestNoRequestIsLost(t *testing.T) {
+func TestServiceAddressKeepsServingThroughUpdatesMovesAndFailures(t *testing.T) {
 	tiertest.Timed(t) // requests to a lost host must end within a second
 	r := rig.New(t, 5)
 	r.Start()

@@ -28,7 +28,7 @@ const (
 )
 
 // faultPairs is the total: a slow machine takes longer and runs no fewer.
-var faultPairs = flag.Int("pairs", len(faults)*len(faults), "how many pairs of faults TestSingletonsUnderFaults injects")
+var faultPairs = flag.Int("pairs", len(faults)*len(faults), "how many pairs of faults TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults injects")
 
 // shortLease are lease timers that make failovers quick.
 var shortLease = topology.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
@@ -71,7 +71,7 @@ func (c *campaign) next() (pair [2]fault, number int) {
 // is one copy of a singleton (S4): no copy finds its lock held, tokens rise, and each
 // singleton is back within the window of its timers. make soak sets a duration instead of a
 // count, and uses the default timers. No other test runs beside its agents.
-func TestSingletonsUnderFaults(t *testing.T) {
+func TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults(t *testing.T) {
 	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
 		timers: shortLease, least: *faultPairs, most: *faultPairs, end: time.Now().Add(patience),

@@ -32,7 +32,7 @@ func starterRule(t *testing.T, name string, changes ...string) string {
 
 // The reflexes of the library handle their faults on a real host: a hung app, a crash loop, a
 // paused host, and the faults of hostFaults. Package nspawn tests the reflex for units.
-func TestStarterRulesHandleFaultsOnARealHost(t *testing.T) {
+func TestBundledRulesHandleFaultsOnARealHost(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h, w := r.Hosts[0], newWitness(t)

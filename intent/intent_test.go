@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestDefaultsAreThoseOfTheReference(t *testing.T) {
+func TestAppDefaultsMatchTheDocumentedValues(t *testing.T) {
 	a := App{Name: "a", Run: Run{Command: []string{"a"}}, Ports: map[string]Port{"http": {}},
 		Checks: []Check{{Type: CheckHTTP}, {Type: CheckExec, Command: []string{"x"}}, {Type: CheckSmoke, Command: []string{"x"}}}}
 	data, err := json.Marshal(a.WithDefaults())
@@ -167,7 +167,7 @@ func TestGoDeclarationsArePrintedAsJSONThatParsesBack(t *testing.T) {
 	}
 }
 
-func TestMainReportsTheSourceLineOfAProblem(t *testing.T) {
+func TestInvalidAppDeclaredInGoIsReportedWithItsSourceLine(t *testing.T) {
 	var out, errs bytes.Buffer
 	code := runMain(func(m *Mesh) {
 		m.App(web())

@@ -34,7 +34,7 @@ func someView() ViewData {
 	}
 }
 
-func TestViewReturnsValuesAndRecordsReads(t *testing.T) {
+func TestLiveProgramInputReturnsValuesAndRecordsWhatWasRead(t *testing.T) {
 	queue := func(v View) AppView { return v.App("queue") }
 	jobs := Read{Topic: TopicMetric, App: "queue", Name: "jobs"}
 	for _, c := range []struct {

@@ -20,7 +20,7 @@ func plainApp(name string, change func(*App)) App {
 	return a
 }
 
-func TestReferencesAreFoundEverywhere(t *testing.T) {
+func TestReferencesToAppsAreFoundInCommandEnvAndChecks(t *testing.T) {
 	a := plainApp("shop", func(a *App) {
 		a.Ports = map[string]Port{"http": {}}
 		a.Run.Command = append(a.Run.Command, "${app.db.pg.host}", "${app.db.pg.port}")

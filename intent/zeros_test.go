@@ -27,7 +27,7 @@ func TestParseJSONRefusesValuesThatWouldSilentlyChange(t *testing.T) {
 }
 
 // A limit of zero is refused, unless it is kept.
-func TestRestartLimitOfZeroIsNeverTheDefault(t *testing.T) {
+func TestRestartLimitOfZeroIsNotSilentlyReplacedByTheDefault(t *testing.T) {
 	zero, err := ParseJSON([]byte(`{"apps":[{"name":"a","restart":{"limit":0}}]}`))
 	if err == nil && len(Diff(zero, Intents{Apps: []App{{Name: "a"}}})) == 0 {
 		t.Error("zero became the default")

@@ -87,7 +87,7 @@ func TestAddressClaimNeedsALeaseButNoBudgetToken(t *testing.T) {
 // One host's view of a peer is enough to claim an address, because the leader grants the
 // lease only while it is free. It is not enough for any other mesh-wide action, on any
 // host or in any test of a rule.
-func TestRuleAboutAnotherHostMayClaimButNotActMeshWide(t *testing.T) {
+func TestRuleAboutAnotherHostMayClaimAnIPButTakeNoOtherMeshWideAction(t *testing.T) {
 	rule := func(act string) string {
 		return `reflex "vip" {
   scope    = "peer:gw1"
@@ -207,7 +207,7 @@ func TestJournaledAddressClaimSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestAddressClaimRuleIsRefusedIfItsConditionIsMomentary(t *testing.T) {
+func TestRuleThatClaimsAnIPAddressCannotBeTriggeredByASingleEvent(t *testing.T) {
 	c, err := NewCompiler()
 	if err != nil {
 		t.Fatal(err)

@@ -153,7 +153,7 @@ func TestDefaultRuleCooldownIsOneMinute(t *testing.T) {
 }
 
 // An unchanged rule keeps its used limit and its pending time. A changed rule is reset.
-func TestSetRulesKeepsState(t *testing.T) {
+func TestReloadingAnUnchangedRuleKeepsItsTimerAndRateLimit(t *testing.T) {
 	rules := compile(t, shedRule)
 	h := newHost(t, "1", rules)
 	h.facts = memory(0.01)

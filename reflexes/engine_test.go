@@ -134,7 +134,7 @@ func overspent(acts []Uptime, l RateLimit) bool {
 	return false
 }
 
-func TestLimitAndFreezeHoldOverRestarts(t *testing.T) {
+func TestRuleRateLimitAndFreezeSurviveAgentRestarts(t *testing.T) {
 	rules := compile(t, `reflex "shed" {
   when     = "host.memory.available_ratio < 0.05"
   act      = [restart("cache")]

@@ -105,7 +105,7 @@ func TestLintGivesExampleValuesForAConflict(t *testing.T) {
 }
 
 // Lint takes bounded time on many conditions that are expensive to check.
-func TestLintIsBounded(t *testing.T) {
+func TestLintLimitsItsWorkOnManyExpensiveConditions(t *testing.T) {
 	one := compile(t, rule("host.load.per_core > 1 && host.cpu.busy_ratio > 0.1 && host.swap.used_ratio "+
 		"> 0.1 && host.pids.used_ratio > 0.1 && host.files.used_ratio > 0.1", `stop("web")`, ""))[0]
 	rules := make([]*Rule, 300)

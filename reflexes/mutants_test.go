@@ -96,7 +96,9 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "what was spent is forgotten with the agent", File: "reflexes/snapshot.go", Old: "s.spent.restore(old.Spent, e.restored.sameBoot, l, now)", New: ""},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "..", seededBugs)
+}
 
 // Each bug is caught by a transcript test or by the test of its safeguard (make mutants).
 func TestSeededBugsAreCaught(t *testing.T) {
@@ -104,14 +106,14 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "..", seededBugs,
-		"TestRuleReplaysMatchTheirTranscripts", "TestEachStarterRuleHandlesItsReplayedFault", "TestSafeguardsBlockLocalAndMeshWideActions",
-		"TestMuteCoversItsTargetAndExpires", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
+		"TestRuleReplaysMatchTheirTranscripts", "TestEachBundledRuleHandlesASimulatedFault", "TestSafeguardsBlockLocalAndMeshWideActions",
+		"TestMutingRulesAppliesToTheNamedRuleOrAppAndExpires", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
 		"TestDisabledRuleResumesAfterAQuietPeriod", "TestHostSuspendDoesNotCountTowardAConditionsDuration", "TestRuleBacksOffAfterRestartsThatItDidNotCause",
 		"TestRemovedTargetsAreForgotten",
-		"TestRuleChainsAreLimitedAcrossHosts", "TestLimitAndFreezeHoldOverRestarts",
-		"TestLocalRepairNeedsNoLeaderButRespectsAFreeze", "TestWhichRuleStatesAreReported",
-		"TestRepairRuleThatHoldsOnOnlyTwoHostsActsOnBothWithoutWaiting", "TestRepairSpreadsOverHostsInGrowingBatches", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
+		"TestRuleChainsAreLimitedAcrossHosts", "TestRuleRateLimitAndFreezeSurviveAgentRestarts",
+		"TestLocalRepairNeedsNoLeaderButRespectsAFreeze", "TestOnlyRuleStatesThatNeedAttentionAreReportedAsProblems",
+		"TestRepairRuleThatHoldsOnOnlyTwoHostsActsOnBothWithoutWaiting", "TestRepairSpreadsOverHostsInGrowingBatches", "TestHostsWaitingOnAnotherHostsFailedRepairResumeOnceItClears",
 		"TestHostCutOffWhileAwaitingItsTurnRunsTheRepairAnyway", "TestRestartedAgentWithNothingToRepairDoesNotBlockOtherHosts",
-		"TestHostsCoordinateAfterActingSimultaneously", "TestHarmfulRuleStopsAfterTheFirstHost", "TestRuleWhoseActionHelpsEventuallyActsOnEveryAffectedHost",
+		"TestOnlyOneHostRetriesARepairThatSeveralRanAtOnce", "TestHarmfulRuleStopsAfterTheFirstHost", "TestRuleWhoseActionHelpsEventuallyActsOnEveryAffectedHost",
 	)
 }

@@ -93,7 +93,7 @@ func TestLocalRepairCoordinatesOnlyIfManyHostsAreAffected(t *testing.T) {
 	}
 }
 
-func TestHostWithoutTheUnitDoesNothing(t *testing.T) {
+func TestRuleReportsAMissingOrDisabledUnitAndDoesNotAct(t *testing.T) {
 	const probe = `reflex "probe" {
   scope    = "sense:page"
   when     = "!sense.ok"
@@ -124,7 +124,7 @@ func TestLocalRepairWaitsUntilItKnowsWhetherAnInactiveUnitIsInUse(t *testing.T) 
 	}
 }
 
-func TestRuleThatIsNoLocalRepairAlsoActsOnADisabledUnit(t *testing.T) {
+func TestRuleWithoutLocalRepairActsOnADisabledSystemdUnit(t *testing.T) {
 	rule := strings.Replace(redisRule, "local_repair = true", "limit = \"6/1h\"\ncooldown = \"1m\"", 1)
 	h := newRepairHost(t, compile(t, rule), unitReadings(redisUnit, "inactive", false)...)
 	if h.run(5 * time.Second); len(h.acts) != 1 {
@@ -183,7 +183,7 @@ func TestRolledBackRuleLosesOnlyItsMeshWideActions(t *testing.T) {
 	}
 }
 
-func TestHostReportsWaitingTooLongToAct(t *testing.T) {
+func TestRuleReportsAConditionThatEndedWhileOtherHostsActedFirst(t *testing.T) {
 	h := newRepairHost(t, compile(t, redisRule), unitReadings(redisUnit, "failed", true)...)
 	h.inputs = SafeguardInputs{Repair: true, SameRule: 3, Others: []PeerActionProgress{{Host: "h2", Phase: PhaseTrying}}}
 	h.run(30 * time.Second)
@@ -244,7 +244,7 @@ func TestRuleReadsSeveralSensesByName(t *testing.T) {
 	}
 }
 
-func TestRuleWaitsForASenseToSettle(t *testing.T) {
+func TestRuleActsOnceAfterABurstOfFileChangesHasEnded(t *testing.T) {
 	h := newRepairHost(t, compile(t, `reflex "deployed" {
   when = "sense.code.count > 0"
   for  = "3s"

@@ -193,7 +193,7 @@ func TestDeniedActionUsesUpNoRateLimitOrCooldown(t *testing.T) {
 }
 
 // The first release stored borrowed tokens with the state.
-func TestStateOfTheFirstReleaseLoads(t *testing.T) {
+func TestRuleEngineLoadsStateSavedByTheFirstRelease(t *testing.T) {
 	state := `{"format":1,"boot":"1","at":0,"acts":1,"loans":[{"id":7,"tokens":1,"until":120,"spent":1}],"history":[{"act":1,"loan":7}]}`
 	if err := NewEngine(Config{Boot: "1"}).Restore(0, []byte(state), nil); err != nil {
 		t.Error(err)

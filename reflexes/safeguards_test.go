@@ -96,7 +96,7 @@ func TestActionsAreSuspendedForAMinuteAfterAHostPause(t *testing.T) {
 }
 
 // A mute covers its target and the target's parts, and expires.
-func TestMuteCoversItsTargetAndExpires(t *testing.T) {
+func TestMutingRulesAppliesToTheNamedRuleOrAppAndExpires(t *testing.T) {
 	web := Target{ScopeApp, "web"}
 	for _, c := range []struct {
 		what, rule string
@@ -178,7 +178,7 @@ func TestAppAndCopyActionsExcludeEachOther(t *testing.T) {
 
 // The back-off of an app's only copy blocks an action on the app. The back-off of one of
 // several copies does not, so that one crashing copy cannot block help for the others.
-func TestBackoffOfTheOnlyCopyBlocksAppActions(t *testing.T) {
+func TestBackoffOfACopyBlocksActionsOnItsAppOnlyIfItIsTheSoleCopy(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	h.e.Step(0, []Reading{{Var: AppRunning, Target: web0, Value: Bool(true)}})
 	h.e.targets.state(web0).nextAllowed = time.Hour

@@ -10,9 +10,9 @@ import (
 // starter is the library of reflexes that users begin with.
 const starter = "../examples/reflexes/"
 
-// TestEachStarterRuleHandlesItsReplayedFault replays a fault from testdata/starter against each rule of the
+// TestEachBundledRuleHandlesASimulatedFault replays a fault from testdata/starter against each rule of the
 // library. A file holds the input, a line of dashes and the engine's output.
-func TestEachStarterRuleHandlesItsReplayedFault(t *testing.T) {
+func TestEachBundledRuleHandlesASimulatedFault(t *testing.T) {
 	files, err := filepath.Glob(starter + "*.hcl")
 	if err != nil || len(files) < 8 {
 		t.Fatalf("the library has %d files, %v", len(files), err)

@@ -66,7 +66,7 @@ func TestRuleEngineForgetsRemovedUnitsWhenItsTableIsFull(t *testing.T) {
 }
 
 // When the target table is full, a rule that cannot run emits an outcome.
-func TestFullTargetTableIsReported(t *testing.T) {
+func TestRuleReportsThatItCannotRunWhenTooManyTargetsAreTracked(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	for i := range maxTargets + 9 {
 		h.e.Step(h.now, unitFacts(fmt.Sprintf("session-%d.scope", i), "active", h.now))

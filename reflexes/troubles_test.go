@@ -27,7 +27,7 @@ func (h *hostUnderTest) waitUnder(a SafeguardInputs, d time.Duration) {
 	}
 }
 
-func TestWhichRuleStatesAreReported(t *testing.T) {
+func TestOnlyRuleStatesThatNeedAttentionAreReportedAsProblems(t *testing.T) {
 	const short = `when = "host.memory.available_ratio < 0.05"` + "\n"
 	const meshWide = "\ncooldown = \"1m\"\nlimit = \"3/1h\""
 	for name, c := range map[string]struct {

@@ -286,7 +286,7 @@ func TestHarmfulRuleStopsAfterTheFirstHost(t *testing.T) {
 	})
 }
 
-func TestHostsResumeAfterAnIneffectiveActionIsResolved(t *testing.T) {
+func TestHostsWaitingOnAnotherHostsFailedRepairResumeOnceItClears(t *testing.T) {
 	for name, c := range map[string]struct {
 		effect actionEffect
 		exit   func(m *simMesh, first *simHost)
@@ -354,7 +354,7 @@ func TestRepairRuleThatHoldsOnOnlyTwoHostsActsOnBothWithoutWaiting(t *testing.T)
 }
 
 // Commands without a user do not listen, so all hosts run one before they have heard of each other.
-func TestHostsCoordinateAfterActingSimultaneously(t *testing.T) {
+func TestOnlyOneHostRetriesARepairThatSeveralRanAtOnce(t *testing.T) {
 	m := newSimMesh(t, compile(t, `reflex "repair" {
   when = "host.swap.used_ratio > 0.5"
   act  = [run("/bin/repair")]

@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "rewrite what documentation and golden files say")
 
 // The page for users is written from the table that the checker uses.
-func TestVarsPage(t *testing.T) {
+func TestDocsListTheRuleVariablesAsInTheCode(t *testing.T) {
 	const page, begin, end = "../docs/reflexes/variables.md", "<!-- vars -->\n", "<!-- /vars -->"
 	b, err := os.ReadFile(page)
 	if err != nil {
@@ -35,11 +35,11 @@ func TestVarsPage(t *testing.T) {
 		return
 	}
 	if string(b) != want {
-		t.Errorf("%s is not what the table says; run go test ./reflexes -run TestVarsPage -update", page)
+		t.Errorf("%s is not what the table says; run go test ./reflexes -run TestDocsListTheRuleVariablesAsInTheCode -update", page)
 	}
 }
 
-func TestVariableTableIsConsistent(t *testing.T) {
+func TestRuleVariablesHaveUniqueNamesAndValidDefinitions(t *testing.T) {
 	form := regexp.MustCompile(`^[a-z]+(\.[a-z0-9_]+){1,3}$`)
 	seen := map[string]bool{}
 	for _, id := range Vars() {
@@ -77,7 +77,7 @@ func TestVariableTableIsConsistent(t *testing.T) {
 	}
 }
 
-func TestReadingsRoundTripAsText(t *testing.T) {
+func TestRuleTargetsAndValuesRoundTripThroughJSON(t *testing.T) {
 	for _, target := range []Target{Host(), CopyTarget("web/2"), {ScopeDisk, "/var/lib:x"}, {ScopeUnit, "a@b.service"}} {
 		b, err := json.Marshal(target)
 		var got Target

@@ -56,7 +56,7 @@ func TestIdentityIsSavedAndLoaded(t *testing.T) {
 }
 
 // One of the two files may be damaged or gone.
-func TestDamagedIdentityFileIsRestoredFromItsTwin(t *testing.T) {
+func TestDamagedIdentityFileIsRestoredFromItsSecondCopy(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	want := m.identity(t, "h1", RoleAgent)
 	for name, spoil := range map[string]func(path string) error{

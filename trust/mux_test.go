@@ -88,8 +88,8 @@ func TestPendingHandshakesAreLimitedPerIPAddress(t *testing.T) {
 	}
 }
 
-// TestJoinConnectionsStayUnauthenticated: a finished handshake of a join authenticates nobody.
-func TestJoinConnectionsStayUnauthenticated(t *testing.T) {
+// TestJoinConnectionsCountTowardsTheUnauthenticatedLimit: a finished handshake of a join authenticates nobody.
+func TestJoinConnectionsCountTowardsTheUnauthenticatedLimit(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{MaxPendingPerIP: 2})
 	serveEach(t, m.Listener(ALPNJoin), func(c net.Conn) { _, _ = io.Copy(c, c) })
@@ -148,8 +148,8 @@ func TestConnectionLimitCountsIPv6ClientsBySubnet(t *testing.T) {
 	}
 }
 
-// TestVerifiedHostCanBeTurnedAwayBeforePayload: the agent can turn away a verified host, before payload.
-func TestVerifiedHostCanBeTurnedAwayBeforePayload(t *testing.T) {
+// TestAdmitHookCanRejectAHostWithAValidCertificate: the agent can turn away a verified host, before payload.
+func TestAdmitHookCanRejectAHostWithAValidCertificate(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{Admit: func(proto string, p Peer) error {
 		if proto == ALPNRaft && p.Host == "removed" {
@@ -206,7 +206,7 @@ func TestMuxShutdownClosesEverything(t *testing.T) {
 	}
 }
 
-func TestRunReportsALostListener(t *testing.T) {
+func TestMuxRunFailsIfItsListenerIsClosed(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

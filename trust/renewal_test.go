@@ -26,7 +26,7 @@ func connect(t *testing.T, client, server *Identity, proto string) (c, s *tls.Co
 	return c, s, errors.Join(err, <-served)
 }
 
-func TestExpiredCertificateOpensOnlyTheKeysProtocol(t *testing.T) {
+func TestExpiredCertificateCanConnectOnlyToRenewItself(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	server, ended := a.identity(t, "h1", RoleAgent), a.identity(t, "h2", RoleAgent)
 	server.SetExpiryCheckTime(time.Now().Add(2 * HostLife))

@@ -42,7 +42,7 @@ func TestSignedMessagesAreVerified(t *testing.T) {
 	}
 }
 
-func TestSealedMessagesAreVerified(t *testing.T) {
+func TestMessageSignedByTheCAIsVerifiedAndForgeriesAreRejected(t *testing.T) {
 	m, other := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	h1 := m.identity(t, "h1", RoleAgent)
 	text := []byte("go on")

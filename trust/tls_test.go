@@ -149,8 +149,8 @@ func TestClientChecksServer(t *testing.T) {
 	}
 }
 
-// TestDialInsistsOnTheProtocol: a server that ignores ALPN is refused.
-func TestDialInsistsOnTheProtocol(t *testing.T) {
+// TestDialRefusesAServerThatIgnoresALPN: a server that ignores ALPN is refused.
+func TestDialRefusesAServerThatIgnoresALPN(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	ln, err := tls.Listen("tcp", "127.0.0.1:0", a.identity(t, "h1", RoleAgent).ServerTLS())
 	must(t, err)
@@ -184,9 +184,9 @@ func TestPeerTLSServesBothEnds(t *testing.T) {
 	}
 }
 
-// TestHTTP2OverMux is the recipe of the package's documentation: http.Server on
+// TestHTTP2WorksOverTheSharedTLSListener is the recipe of the package's documentation: http.Server on
 // the mux, HTTPTransport as client, HTTP/2 both ways, streams included.
-func TestHTTP2OverMux(t *testing.T) {
+func TestHTTP2WorksOverTheSharedTLSListener(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{})
 	release := make(chan struct{})

@@ -36,8 +36,8 @@ func TestExpiredCertificateErrorNamesOwnerDatesAndRemedy(t *testing.T) {
 	}
 }
 
-// TestSignWithAClockThatIsBehind: the certificate stays valid after the clock is corrected.
-func TestSignWithAClockThatIsBehind(t *testing.T) {
+// TestCertificateSignedWithASlowClockStaysValidAfterItIsCorrected: the certificate stays valid after the clock is corrected.
+func TestCertificateSignedWithASlowClockStaysValidAfterItIsCorrected(t *testing.T) {
 	a, err := newAuthorityAt("mesh-a", "main", time.Now().Add(20*longValidity))
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 
 // During a freeze, an exited copy is restarted in place. A hard freeze blocks that until
 // the thaw or a requested restart, also across agent restarts.
-func TestHardFreezeHoldsRestarts(t *testing.T) {
+func TestOnlyAHardFreezeBlocksTheRestartOfAnExitedCopy(t *testing.T) {
 	w := newWorld(t, half)
 	w.program = func(int) (time.Duration, Exit) { return 20 * time.Second, Exit{Known: true, Code: 1} }
 	w.want("v1", 7)

@@ -137,7 +137,7 @@ func TestExitsWithSuccessAreNoCrashes(t *testing.T) {
 }
 
 // Each probe times out, and passes a second later.
-func TestLateAnswersKeepACopyInService(t *testing.T) {
+func TestProbesThatPassAfterTheirTimeoutKeepACopyReadyForALimitedTime(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	h.recordProbeResult(epoch, Probed{Outcome: Passed})
 	now := epoch

@@ -40,7 +40,7 @@ func TestSupervisorPolicyTakesRestartStopAndCheckSettingsFromTheApp(t *testing.T
 	}
 }
 
-func TestPolicyOfRefusesUnknownSignals(t *testing.T) {
+func TestUnknownStopSignalIsRefused(t *testing.T) {
 	for _, name := range []string{"SIGSTOP", "9", "SIG", "SIGSIGTERM"} {
 		if _, err := PolicyOf(intent.App{Name: "web", Stop: intent.Stop{Signal: name}}); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%q: %v", name, err)

@@ -95,7 +95,7 @@ func TestReloadedVersionIsKeptAcrossAgentAndProcessRestarts(t *testing.T) {
 	}
 }
 
-func TestSecretsStayOutOfRecordsAndText(t *testing.T) {
+func TestSecretValuesAreLeftOutOfPrintedSpecsAndTheRecoveredEnv(t *testing.T) {
 	spec := Spec{Secrets: []Secret{{Name: "db", Env: "HOME", Value: []byte("hunter2")}, {Name: "key", Value: []byte("hunter3")}}}
 	if text := fmt.Sprintf("%v %+v %#v", spec, spec, spec); strings.Contains(text, "104") || strings.Contains(text, "0x68") {
 		t.Errorf("printed %s", text)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestSavedStateTracksCountedExits(t *testing.T) {
+func TestSavedStateTellsWhetherAnExitWasAlreadyRecorded(t *testing.T) {
 	end := func(generation uint64, start int) Instance {
 		return Instance{Spec: Spec{Generation: generation}, Start: start}
 	}

@@ -19,21 +19,21 @@ const quickSlotsPerCore = 3
 
 // long lists the jobs that begin first in their stage, so that short ones fill its end.
 var long = []string{
-	"consensus/planner", "integration/install", "integration TestSingletonsUnderFaults",
+	"consensus/planner", "integration/install", "integration TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults",
 	"workload/process", "workload/restic", "cmd/ganglion/internal/cli", "workload/transfer", "workload/artifact",
 }
 
 // heavy has the slots of a job in real time, by its name or else by its package. Without an entry,
 // a test on hosts takes 3 slots, and any other job 2.
 var heavy = map[string]int{
-	"integration TestSingletonsUnderFaults": realtimeSlots,
-	"integration/nspawn TestCookbook":       8,
-	"integration/nspawn":                    4,
-	"integration/install":                   4,
-	"workload/process":                      5,
-	"cmd/ganglion/internal/cli":             4,
-	"workload/transfer":                     3,
-	"workload/artifact":                     3,
+	"integration TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults": realtimeSlots,
+	"integration/nspawn TestCookbook":                                      8,
+	"integration/nspawn":                                                   4,
+	"integration/install":                                                  4,
+	"workload/process":                                                     5,
+	"cmd/ganglion/internal/cli":                                            4,
+	"workload/transfer":                                                    3,
+	"workload/artifact":                                                    3,
 }
 
 // job is one process of a test binary.

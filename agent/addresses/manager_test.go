@@ -309,7 +309,7 @@ func TestLostLeaseRemovesTheAddress(t *testing.T) {
 
 // A restarted agent keeps the addresses of its previous run, and removes those whose lease is
 // gone.
-func TestRestartedAgentKeepsItsClaims(t *testing.T) {
+func TestRestartedAgentKeepsOnlyFloatingIPsThatAreStillLeased(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	told := h.kernel.announced

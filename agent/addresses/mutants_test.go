@@ -92,7 +92,9 @@ var seededBugs = []mutanttest.Bug{
 	},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "../..", seededBugs)
+}
 
 // Each bug is caught by the checks of the random histories, or by a fixed history that is too
 // rare at random (make mutants).

@@ -248,7 +248,7 @@ func TestAlertDelayExcludesUnobservedTime(t *testing.T) {
 	}
 }
 
-func TestCauseAndEffectAreOneMessage(t *testing.T) {
+func TestAlertsForACauseAndItsEffectAreSentAsOneMessage(t *testing.T) {
 	cause := health.Alarm{Trouble: health.Trouble{Key: "lost", Level: health.Warning}}
 	effect := health.Alarm{Trouble: health.Trouble{Key: "down", Level: health.Critical}, Under: cause.Key}
 	both := health.Alarms{List: []health.Alarm{cause, effect}}

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestFileBackupOfADatabaseWarns(t *testing.T) {
+func TestFileLevelBackupOfADatabaseCausesAWarning(t *testing.T) {
 	for _, c := range []struct {
 		run  intent.Run
 		path string

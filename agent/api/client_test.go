@@ -20,7 +20,7 @@ func TestUnreachablePeerIsNotBlamedOnTheLocalAgent(t *testing.T) {
 	}
 }
 
-func TestDeniedSocketNamesTheGroup(t *testing.T) {
+func TestSocketPermissionErrorNamesTheRequiredUnixGroup(t *testing.T) {
 	deny := func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "unix", Err: syscall.EACCES}
 	}

@@ -46,9 +46,9 @@ func FuzzReadFrame(f *testing.F) {
 	})
 }
 
-// TestExecIsCancelled: a caller can cancel an exec while the agent does not answer, even with no
+// TestExecCanBeCancelledWhileTheAgentDoesNotAnswer: a caller can cancel an exec while the agent does not answer, even with no
 // input to send.
-func TestExecIsCancelled(t *testing.T) {
+func TestExecCanBeCancelledWhileTheAgentDoesNotAnswer(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
 	if err != nil {

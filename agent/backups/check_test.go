@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-func TestRepositoryCheckLooksForTheLastBackups(t *testing.T) {
+func TestRepositoryCheckFailsIfTheLatestBackupIsMissing(t *testing.T) {
 	w := targetWorld(t)
 	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: 1}})
 	db := func(at int) restic.Snapshot { return snapshotOf(w.State, "main", "db/0", at) }

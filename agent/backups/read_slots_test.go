@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestOnlyAStalledReaderLosesItsSlot(t *testing.T) {
+func TestOnlyAStalledClientLosesItsSlotForReadingBackups(t *testing.T) {
 	const chunks = 5
 	for name, c := range map[string]struct {
 		pause, othersAfter, wantWait time.Duration

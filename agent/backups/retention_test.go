@@ -91,7 +91,7 @@ func TestRetentionAppliesToEachBackupSeries(t *testing.T) {
 	}
 }
 
-func TestRetentionRespectsDataHistoryAndOwner(t *testing.T) {
+func TestBackupRetentionHandlesDiskRollbacksClockJumpsAndOtherMeshes(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	restore := w.State.ToRestoreCommand()
 	restore.FormerMeshes = []topology.FormerMesh{{ID: "former", Until: 100_000}}
@@ -135,7 +135,7 @@ func TestRetentionRespectsDataHistoryAndOwner(t *testing.T) {
 }
 
 // Release 0.4 applied keep to all snapshots of a series, by the clock.
-func TestRetentionKeepsUnsupersededAndPolicyCoveredBackups(t *testing.T) {
+func TestBackupIsRemovedOnlyIfExpiredAndAKeptOneHasAllItsWrites(t *testing.T) {
 	keep := intent.Keep{Last: 2, Hourly: 3, Daily: 2}
 	w := targetWorld(t, savedApp("db", "a", keep))
 	for _, seed := range tiertest.Seeds(t, 300) {

@@ -96,7 +96,7 @@ func TestNewDNSZonesKeepTheCAKey(t *testing.T) {
 	})
 }
 
-func TestLostKeysAreReplaced(t *testing.T) {
+func TestRootCertificateIsReplacedWhenItsKeyIsLost(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		w.declare("web", intent.TLSMesh, web)
 		w.mustServe(web, "")

@@ -95,7 +95,7 @@ func TestStartFailureIsReportedImmediately(t *testing.T) {
 	}
 }
 
-func TestPortConflictsAreHandled(t *testing.T) {
+func TestTakenDynamicPortWaitsForAnotherAndTakenStaticPortFails(t *testing.T) {
 	number, free := occupy(t)
 	bubble(t, func(t *testing.T, r *rig) {
 		dyn, static := copyOf("dyn", 0), copyOf("static", 0)

@@ -85,7 +85,7 @@ func (d *tellable) Freeze(_ context.Context, held func(app string) bool) error {
 
 // The driver's manager is notified of the freeze when the agent starts and on each change. A
 // failed call is retried until it succeeds.
-func TestHardFreezeIsPassedToTheDriver(t *testing.T) {
+func TestDriverIsToldOfAHardFreezeAtStartAndOnEachChange(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.kill()
 		d := &tellable{Driver: r.cfg.Driver}

@@ -40,7 +40,7 @@ func (d *releasing) Release(context.Context, workload.CopyID) error {
 	return nil
 }
 
-func TestDriverReleasesAJobOnlyAfterItsRunHasFinished(t *testing.T) {
+func TestJobResourcesAreReleasedOnlyAfterTheLastRetryOfARun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		d := &releasing{Driver: r.cfg.Driver}

@@ -333,7 +333,7 @@ func (d waiting) Adopt(ctx context.Context) ([]workload.Handle, error) {
 
 // A singleton that waits for its next start while the agent restarts is adopted only by its own
 // runner, although it has no process that identifies it.
-func TestSingletonAwaitingRestartIsAdoptedByItsOwnRunner(t *testing.T) {
+func TestSingletonAwaitingRestartIsNotAdoptedAsAnotherAppsCopy(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		r.renew(7)

@@ -166,7 +166,7 @@ func TestCrashLoopRestartsAreRateLimited(t *testing.T) {
 	})
 }
 
-func TestSystemdRestartsAreCountedNotRepeated(t *testing.T) {
+func TestAgentCountsARestartBySystemdAndDoesNotRestartAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
@@ -252,7 +252,7 @@ func (blind) Adopt(context.Context) ([]workload.Handle, error) {
 	return nil, errors.New("disk is gone")
 }
 
-func TestNothingStartsUntilAdoptionSucceeds(t *testing.T) {
+func TestNoCopyStartsIfExistingProcessesCannotBeAdopted(t *testing.T) {
 	r := newRig(t)
 	r.cfg.Driver = blind{r.cfg.Driver}
 	m, err := New(r.cfg)
@@ -361,7 +361,7 @@ func TestRandomAssignmentsExitsAndRestartsConverge(t *testing.T) {
 	})
 }
 
-func TestUnconfirmedAssignmentsStartNothing(t *testing.T) {
+func TestRestartedAgentStartsNoCopyUntilSavedAssignmentsAreConfirmed(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		slice := []topology.Assignment{assign("web", 0, 5), assign("web", 1, 6)}
 		r.set(slice...)

@@ -42,7 +42,7 @@ func (f finder) Exec(_ context.Context, spec workload.Spec, _ []string) ([]byte,
 }
 
 // A report without the process would hide a displaced copy, and tell the leader that it has ended.
-func TestAdoptedCopyIsReportedWithItsProcessAtEachStep(t *testing.T) {
+func TestAdoptedCopyIsNeverReportedWithoutItsPIDDuringAgentStart(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))

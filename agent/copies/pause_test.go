@@ -21,7 +21,7 @@ func (r *rig) pause(id workload.CopyID, limit time.Duration) (resume func() erro
 	return p.Resume
 }
 
-func TestPausesAreSerializedAndExpire(t *testing.T) {
+func TestPausesOfACopyRunOneAtATimeAndEndAtTheirTimeLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		db := copyOf("db", 0)
 		resume := r.pause(db, time.Minute)
@@ -46,7 +46,7 @@ func TestPausesAreSerializedAndExpire(t *testing.T) {
 	})
 }
 
-func TestPauseWaitsForAdoption(t *testing.T) {
+func TestPauseFailsUntilTheAgentHasAdoptedItsRunningCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, err := New(newRig(t).cfg)
 		if err != nil {
@@ -82,7 +82,7 @@ func TestPauseDoesNotFailHealthChecks(t *testing.T) {
 	})
 }
 
-func TestPausesDoNotMaskAHungCopy(t *testing.T) {
+func TestHungCopyIsFoundUnhealthyEvenIfItIsPausedRepeatedly(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		db := copyOf("db", 0)
 		resume := r.pause(db, time.Second)

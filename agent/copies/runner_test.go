@@ -30,7 +30,7 @@ func TestProbeResultsOfAnEarlierProcessAreIgnored(t *testing.T) {
 }
 
 // A copy that is placed again in the moment its runner ends is not forgotten.
-func TestRunnerWithAPendingAssignmentDoesNotExit(t *testing.T) {
+func TestCopyRunnerDoesNotExitWhileItHasAnUnreadAssignment(t *testing.T) {
 	m, err := New(newRig(t).cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func borrows(data uint64, readOnly bool) func(*topology.Assignment) {
 	}
 }
 
-func TestSharedVolumeUserWaitsAndPausesWithItsOwner(t *testing.T) {
+func TestWriterToASharedVolumeWaitsForItsDataAndPausesWithItsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var flushed sync.Map
 		r := newRig(t)

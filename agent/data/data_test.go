@@ -322,7 +322,7 @@ func TestTransferSurvivesRestartsOfBothAgents(t *testing.T) {
 }
 
 // A copy that a lower count has removed has no assignment. A backup right after its restore must find the files all the same.
-func TestDataOfARemovedCopyIsInstalledForItsMirrorOrBackup(t *testing.T) {
+func TestMovedDataOfAScaledAwayCopyIsAvailableToMirrorAndBackup(t *testing.T) {
 	key, moved := topology.CopyKey(db), topology.Data{ID: 10, Origin: topology.DataMoved}
 	for name, after := range map[string]topology.HostAssignments{
 		"mirror": {Mirrors: []topology.MirrorOrder{{Copy: key, Home: "b", Data: moved}}},

@@ -14,7 +14,7 @@ import (
 )
 
 // The marker is compared with the mesh's checkpoint, and both with the directory.
-func TestCheckpointMismatchDetectsDataLoss(t *testing.T) {
+func TestDataLossIsDetectedByComparingDiskAndMeshCheckpoints(t *testing.T) {
 	at := func(serial uint64, nonce uint32) topology.Checkpoint {
 		return topology.Checkpoint{Serial: serial, Nonce: nonce, Filled: "state"}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestMeterMeasuresAppsAtGrowingIntervals: apps are measured by their files, a large one in part, and each more rarely
+// TestDiskUsageOfAppsIsMeasuredAtGrowingIntervals: apps are measured by their files, a large one in part, and each more rarely
 // with time.
-func TestMeterMeasuresAppsAtGrowingIntervals(t *testing.T) {
+func TestDiskUsageOfAppsIsMeasuredAtGrowingIntervals(t *testing.T) {
 	apps := filepath.Join(t.TempDir(), "apps")
 	write(t, filepath.Join(apps, "db/0/state/a/b/file"))
 	write(t, filepath.Join(apps, "private/file"))

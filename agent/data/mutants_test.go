@@ -48,15 +48,17 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a move takes only a part of the timeline", File: "agent/data/serve.go", Old: "forked.Lineage.AtEndOfBranch()", New: "forked.Lineage"},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "../..", seededBugs)
+}
 
 func TestSeededBugsAreCaught(t *testing.T) {
 	if !*mutants {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "../..", seededBugs,
-		"TestOnlyOlderDataOfTheSameHistoryIsOverwritten", "TestOnlyDataOfADeletedAppIsPurged",
-		"TestMoveKeepsTheDataHistory", "TestRolledBackDiskIsDetectedAsDiverged",
-		"TestCompletedTransferIsKeptIfItMayHaveBeenUsed", "TestOldDataIsNotDeletedWhileARestoreNeedsIt",
+		"TestMirrorIsOverwrittenOnlyByTheSameDataOrItsDescendant", "TestOnlyDataOfADeletedAppIsPurged",
+		"TestDataLeftBehindByAMoveCountsAsOlderThanTheMovedData", "TestRolledBackDiskIsDetectedAsDiverged",
+		"TestCleanupKeepsTransferredDataThatACopyMayHaveUsed", "TestOldDataIsNotDeletedWhileARestoreNeedsIt",
 	)
 }

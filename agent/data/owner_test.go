@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-func TestOnlyOlderDataOfTheSameHistoryIsOverwritten(t *testing.T) {
+func TestMirrorIsOverwrittenOnlyByTheSameDataOrItsDescendant(t *testing.T) {
 	first := topology.Lineage("").RestartHistory(1)
 	for _, c := range []struct {
 		name             string
@@ -89,7 +89,7 @@ func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 	}
 }
 
-func TestMoveKeepsTheDataHistory(t *testing.T) {
+func TestDataLeftBehindByAMoveCountsAsOlderThanTheMovedData(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := begun(t, n, "a"), n.hosts["b"]
 	n.move(10, topology.Data{ID: 5}, a, b, "second")
@@ -125,7 +125,7 @@ func TestRolledBackDiskIsDetectedAsDiverged(t *testing.T) {
 	}
 }
 
-func TestCompletedTransferIsKeptIfItMayHaveBeenUsed(t *testing.T) {
+func TestCleanupKeepsTransferredDataThatACopyMayHaveUsed(t *testing.T) {
 	for number, kept := range map[uint64]bool{5: false, 11: true} {
 		n := newNet(t, "a", "b")
 		a, b, o := begun(t, n, "a"), n.hosts["b"], order(10, "a", "b", true)
@@ -175,7 +175,7 @@ func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	}
 }
 
-func TestOldDataExpires(t *testing.T) {
+func TestRemovedDataExpiresAtItsDeadlineOrEarlierOnAFullDisk(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	list := []removed.Entry{
 		{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now},

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestAllowListedFieldsExist: a stale entry would admit a later field of that name.
-func TestAllowListedFieldsExist(t *testing.T) {
+// TestEveryFieldOnTheBugReportAllowListExists: a stale entry would admit a later field of that name.
+func TestEveryFieldOnTheBugReportAllowListExists(t *testing.T) {
 	types := map[string]reflect.Type{}
 	var walk func(reflect.Type)
 	walk = func(of reflect.Type) {

@@ -24,7 +24,7 @@ func waitOnLargeStack(t *testing.T, size int, grown chan<- struct{}) {
 	runtime.KeepAlive(&frame)
 }
 
-func TestUsedBytesCountAllButGarbage(t *testing.T) {
+func TestUsedMemoryMetricExcludesGarbage(t *testing.T) {
 	before := CollectHostInfo(api.Version{}, nil)
 	check := func(state string, wantLive, wantUsed bool) {
 		t.Helper()

@@ -17,7 +17,7 @@ type step struct {
 	hanging, stray             uint64
 }
 
-func TestErrorRatePeriodsAreTracked(t *testing.T) {
+func TestTrackerReportsHowLongMostRequestsHaveBeenFailing(t *testing.T) {
 	const none = -1
 	for name, c := range map[string]struct {
 		steps   []step

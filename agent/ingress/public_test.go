@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestPublicIPLookupIsRepeatedOnlyForAnUnrestrictedPrivateRoute(t *testing.T) {
+func TestPublicIPIsLookedUpAgainOnlyIfAPrivateRouteMayBeExposed(t *testing.T) {
 	known, found := netip.MustParseAddr("203.0.113.1"), netip.MustParseAddr("203.0.113.2")
 	find := func() netip.Addr { return found }
 	for route, want := range map[intent.Route]netip.Addr{

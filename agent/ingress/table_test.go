@@ -77,7 +77,7 @@ func TestPortConflictWithAnApp(t *testing.T) {
 	}
 }
 
-func TestServingIngressProcessIsKeptAmongDuplicates(t *testing.T) {
+func TestBetterOfTwoIngressProcessesIsChosenByVersionAndPorts(t *testing.T) {
 	at := ports{80, 443}
 	worst := []processStatus{
 		{busy: true, version: "new", ports: at}, {busy: true, version: "new"}, {}, {busy: true, version: "old"}, {busy: true, version: "old", ports: at},

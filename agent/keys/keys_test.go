@@ -71,7 +71,7 @@ func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
 	}
 }
 
-func TestNewKeysWaitUntilHostRemovalsAreKnown(t *testing.T) {
+func TestGossipKeysAreHandedOutOnlyIfHostRemovalsAreKnown(t *testing.T) {
 	state, own := installing(t), trust.GossipKeys{Step: 4}
 	for _, c := range []struct {
 		name            string

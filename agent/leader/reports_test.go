@@ -112,7 +112,7 @@ func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 	}
 }
 
-func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
+func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 	now := time.Now()
 	var unready map[string]UnreadyCopy
 	for i, step := range []struct {
@@ -145,7 +145,7 @@ func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
 	}
 }
 
-func TestHostMeshLevelIsObserved(t *testing.T) {
+func TestLeaderSeesHowManyFeatureLevelsAHostIsBehind(t *testing.T) {
 	for level, want := range map[string]uint{"": topology.Level, "3": topology.Level - 3, fmt.Sprint(topology.Level): 0, "1000": 0} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
 		obs := newHostReports(paceOf(5)).observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())

@@ -363,7 +363,7 @@ func TestRefusedActionReturnsItsBudgetToken(t *testing.T) {
 	}
 }
 
-func TestBudgetMutantsAreCaught(t *testing.T) {
+func TestSimulationCatchesEachBugSeededIntoTheActionBudget(t *testing.T) {
 	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	rule := fleeRule(t)
 	for _, b := range []bug{unasked, late, hasty, early, earlyGate, costless} {

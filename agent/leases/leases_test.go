@@ -92,7 +92,7 @@ func TestLeaseIsRenewedThreeTimesPerTerm(t *testing.T) {
 	}
 }
 
-func TestPauseInvalidatesLeaseDeadlines(t *testing.T) {
+func TestLeaseRenewalSentBeforeAHostPauseIsIgnored(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
 	before := h.PlanRenewals(500*s, held)

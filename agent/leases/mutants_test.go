@@ -20,7 +20,9 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "no token is needed", File: "agent/mesh/permit.go", Old: "if grant.Tokens == 0 {", New: "if grant.Tokens < 0 {"},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "../..", seededBugs)
+}
 
 // The bugs show that the test covers the real budget and not only a model (make mutants).
 func TestSeededBugsAreCaught(t *testing.T) {

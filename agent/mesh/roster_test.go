@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 )
 
-func TestFirstHostIsAcceptedBeforeItIsEnrolled(t *testing.T) {
+func TestFoundingHostCountsAsAMemberWhileTheHostListIsEmpty(t *testing.T) {
 	w := topologytest.NewWorld(t)
 	if own, other := whyNotEnrolled(w.State, "h1", "h1", ""), whyNotEnrolled(w.State, "h1", "h2", ""); own != "" || other == "" {
 		t.Errorf("during the founding: the founder %q, another host %q", own, other)

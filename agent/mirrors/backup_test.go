@@ -78,7 +78,7 @@ func TestRestoredVolumeDirIsRenamedOnlyIfTheMatchIsUnambiguous(t *testing.T) {
 }
 
 // A volume that gets a path moves from the state directory to one of its own.
-func TestBackupIsRejectedAfterAVolumeGetsAMountPath(t *testing.T) {
+func TestBackupMadeBeforeAVolumeGotAMountPathIsNotRestored(t *testing.T) {
 	tree, wanted := t.TempDir(), []string{"volumes/data", "volumes/uploads"}
 	if err := errors.Join(os.MkdirAll(tree+"/state/rows", 0o755), os.MkdirAll(tree+"/volumes/uploads/photos", 0o755)); err != nil {
 		t.Fatal(err)

@@ -189,7 +189,7 @@ func TestSourceCrashDuringAGroupSyncChangesNoMirror(t *testing.T) {
 	s.mirrorHas(web, "first")
 }
 
-func TestFailedGroupSyncIsRetriedThenSplit(t *testing.T) {
+func TestFailedJointSyncOfMirrorsIsRetriedThenDoneSeparately(t *testing.T) {
 	both := []workload.CopyID{db, web}
 	for failures, wantJoint := range []int{1, 2, 2} {
 		s, left := newShop(t), failures
@@ -259,7 +259,7 @@ func TestFailingMirrorStopsNoOther(t *testing.T) {
 	})
 }
 
-func TestFinalSyncCountsOnlyIfTheWholeGroupSucceeds(t *testing.T) {
+func TestShutdownWaitsUntilAllJointlySyncedMirrorsAreCommitted(t *testing.T) {
 	s := newShop(t)
 	s.write("db/data/order", "second")
 	s.home.CopiesWithoutWriters(func(id workload.CopyID) (uint64, bool) { return 1, id == db })

@@ -253,7 +253,7 @@ func TestFinalSyncFollowsEachStop(t *testing.T) {
 	}
 }
 
-func TestFailedFinalSyncDoesNotCountAsSent(t *testing.T) {
+func TestStoppedCopyIsNotMarkedMirroredIfItsLastSyncFails(t *testing.T) {
 	p := newPair(t)
 	p.home.CopiesWithoutWriters(func(workload.CopyID) (uint64, bool) { return 1, true })
 	serve, err := p.home.MirrorUpdateHandler(topology.Holder{Host: "holder", ID: 7}, db)

@@ -148,7 +148,7 @@ func TestServiceTableKeepsBackendsAcrossAnElection(t *testing.T) {
 	}
 }
 
-func TestOnlyServingCopiesAreListed(t *testing.T) {
+func TestServiceBackendsExcludeStoppedLeavingAndStandbyCopies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", func(a *intent.App) { a.Update.Strategy = intent.StrategyBlueGreen }, "h1", "h2", "h3")
 	web, _ := m.state.App("web")

@@ -51,7 +51,7 @@ func TestServiceTablePatchesConverge(t *testing.T) {
 	})
 }
 
-func TestPatchHoldsOnlyTheChangedCopy(t *testing.T) {
+func TestServiceTablePatchContainsOnlyTheChangedCopy(t *testing.T) {
 	table := func(lastHost string) Table {
 		copies := make([]Copy, 1000)
 		for n := range copies {

@@ -17,7 +17,7 @@ func running(r Reported, version string) Reported {
 	return r
 }
 
-func TestABackendHasTheVersionOfItsProcess(t *testing.T) {
+func TestBackendIsListedWithTheAppVersionThatItActuallyRuns(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", routed, "h1", "h2")
 	m.declare("plain", nil, "h1", "h2")

@@ -44,7 +44,7 @@ func TestMisconfiguredOrUnreachableEventStreamCausesAWarning(t *testing.T) {
 }
 
 // A server that fails with JetStream is followed by one without, and JetStream is tried ever more rarely.
-func TestFailedJetStreamLeavesCoreNATS(t *testing.T) {
+func TestNATSServerRestartsWithoutJetStreamAfterJetStreamFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, voters := newJetStreamControl(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
 		next := func() events.ServerConfig {

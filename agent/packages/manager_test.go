@@ -98,9 +98,9 @@ func TestPackagesRejectedByPolicyAreNotUnpacked(t *testing.T) {
 	}
 }
 
-// TestOnlyPersistentErrorsFailAPackage: a transient error does not fail a package. A lasting one does after a while,
+// TestPackageFetchIsMarkedFailedOnlyAfterPersistentErrors: a transient error does not fail a package. A lasting one does after a while,
 // and retries continue.
-func TestOnlyPersistentErrorsFailAPackage(t *testing.T) {
+func TestPackageFetchIsMarkedFailedOnlyAfterPersistentErrors(t *testing.T) {
 	r := newRig(t)
 	d := artifact.Digest("sha256:" + strings.Repeat("0", 64))
 	st := r.await(named(d), "tried", func(s State) bool { return strings.Contains(s.Why, "at any of 1 hosts") })

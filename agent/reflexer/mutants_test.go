@@ -15,7 +15,9 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "copies that an act is ending count as ready", File: "agent/reflexer/disruption.go", Old: "(!r.Ready || b.isCopyReserved(r.ID))", New: "!r.Ready"},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "../..", seededBugs)
+}
 
 func TestSeededBugsAreCaught(t *testing.T) {
 	if !*mutants {

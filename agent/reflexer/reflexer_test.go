@@ -435,9 +435,9 @@ func (l *life) flushing(f func(*os.File) error) {
 	l.journal.flush = f
 }
 
-// TestHookWaitsForTheJournalFlush: a command begins only when its record is on disk, and never if the
+// TestRuleRunsItsCommandOnlyAfterTheActionIsRecordedOnDisk: a command begins only when its record is on disk, and never if the
 // flush fails. A restart does not wait for the disk.
-func TestHookWaitsForTheJournalFlush(t *testing.T) {
+func TestRuleRunsItsCommandOnlyAfterTheActionIsRecordedOnDisk(t *testing.T) {
 	hook := heal("5/1h")
 	hook.Act = []intent.Action{{Op: "run", Target: "/bin/true"}}
 	for name, c := range map[string]struct {

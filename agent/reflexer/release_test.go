@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
 
-// TestUnitThrottlesAreReleased: throttles of this boot are released. One that cannot be released stays on
+// TestResourceLimitsThatRulesSetOnSystemdUnitsAreLifted: throttles of this boot are released. One that cannot be released stays on
 // record.
-func TestUnitThrottlesAreReleased(t *testing.T) {
+func TestResourceLimitsThatRulesSetOnSystemdUnitsAreLifted(t *testing.T) {
 	hold := systemd.UnitThrottleState{"CPUQuota": {File: "f", Own: 7, Told: []uint64{5}}}
 	held := throttleState{Boot: "now", Units: map[string]systemd.UnitThrottleState{"db.service": hold, "stuck.service": hold}}
 	path := filepath.Join(t.TempDir(), ThrottlesFile)

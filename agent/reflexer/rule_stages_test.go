@@ -56,7 +56,7 @@ func (stagedAssignments) Current() topology.HostAssignments {
 	return topology.HostAssignments{Stages: []topology.RuleStage{{Rule: "fix", Begun: 7, InForce: true}}}
 }
 
-func TestFailedActionsDoNotRevertARule(t *testing.T) {
+func TestRuleRolloutIsNotRevertedJustBecauseItsActionReturnsAnError(t *testing.T) {
 	for _, c := range []struct {
 		outcome   reflexes.Outcome
 		takesBack bool

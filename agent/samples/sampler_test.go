@@ -79,7 +79,7 @@ func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 	return texts
 }
 
-func TestScrapeOfThePrometheusClient(t *testing.T) {
+func TestScraperReadsMetricsOfThePrometheusClientLibrary(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	waiting := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "jobs"}, []string{"q"})
 	took := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "took", Buckets: []float64{1}})

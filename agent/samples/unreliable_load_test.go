@@ -15,7 +15,7 @@ func (r *rig) wantUnderstated(app, why string) {
 	}
 }
 
-func TestUnmeasuredCopyUnderstatesTheLoad(t *testing.T) {
+func TestAppLoadIsFlaggedAsUnderstatedIfACopyIsNotMeasured(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.copy("h1", 0, api.CopySamples{})
 		r.copy("h2", 1, api.CopySamples{})

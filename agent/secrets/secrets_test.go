@@ -19,7 +19,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func TestSecretDecryptsOnlyWithItsOriginalContext(t *testing.T) {
+func TestSecretDecryptsOnlyWithItsOwnKeyNameAndVersion(t *testing.T) {
 	k, value := newKey(), []byte("correct horse")
 	sealed, err := k.seal("db", 3, value)
 	again, _ := k.seal("db", 3, value)
@@ -179,7 +179,7 @@ func TestRedactorMasksSecretValues(t *testing.T) {
 	}
 }
 
-func TestPlaintextSettingIsNotMasked(t *testing.T) {
+func TestSecretThatAlsoOccursInTheAppsPublicSettingsIsNotRedacted(t *testing.T) {
 	c := &Cache{redactors: map[string]*redactor{}, values: map[topology.SecretRef][]byte{}}
 	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
 		web := webWith(value)

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestRestoreOnAWorkerRequiresNamingIt(t *testing.T) {
+func TestBackupIsRestoredToAWorkerOnlyIfAFullOperatorNamesIt(t *testing.T) {
 	w := latestWorld(t)
 	w.Enrol("h1")
 	w.Must(topology.Command{EnrolHost: &topology.EnrolHost{Name: "w1", ID: "id-w1", Worker: true}})

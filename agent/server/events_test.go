@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-func TestReplayIsMergedByTime(t *testing.T) {
+func TestStoredEventsOfSeveralHostsAreMergedInTimeOrder(t *testing.T) {
 	at := time.Now()
 	source := func(host string, minutes ...int) *eventSource {
 		src := newEventSource(host)
@@ -34,8 +34,8 @@ func TestReplayIsMergedByTime(t *testing.T) {
 	}
 }
 
-// TestReplayReportsABrokenStreamAsMissing: a stream that breaks after it has begun is reported as missing too.
-func TestReplayReportsABrokenStreamAsMissing(t *testing.T) {
+// TestHostWhoseEventStreamBreaksIsReportedAsMissing: a stream that breaks after it has begun is reported as missing too.
+func TestHostWhoseEventStreamBreaksIsReportedAsMissing(t *testing.T) {
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		newLineWriter(w)
 		panic(http.ErrAbortHandler)

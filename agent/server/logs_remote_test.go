@@ -13,7 +13,7 @@ import (
 )
 
 // The request and the dial each have a timeout, and either may end first.
-func TestLogsErrorForAnUnreachableHostSuggestsTheHostsCommand(t *testing.T) {
+func TestLogsErrorForAnUnreachableHostSuggestsRunningGanglionHosts(t *testing.T) {
 	for _, cause := range []error{context.Canceled, context.DeadlineExceeded, syscall.EHOSTUNREACH} {
 		off := api.New("https://h3:7947", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: cause}

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestDenialSaysWhetherItNeedsRoot(t *testing.T) {
+func TestPermissionErrorSaysWhetherTheRequestNeedsRoot(t *testing.T) {
 	for permission, want := range map[routePermission]bool{readApp: false, writeMesh: false, asAdmin: true, atSocket: true} {
 		if got := api.NeedsRoot(permission.deniedf("denied")); got != want {
 			t.Errorf("%s: needs root: %t", permission, got)

@@ -218,7 +218,7 @@ func TestTokenMayReapplyUnchangedTargetsAndWebhooks(t *testing.T) {
 	}
 }
 
-func TestConfinedReachCanForbidReferencesToAppsOfOtherSets(t *testing.T) {
+func TestSettingForbidsRestrictedTokensToReferToOtherProjects(t *testing.T) {
 	app := func(name, refers string, after ...string) intent.App {
 		return topologytest.NewApp(name, 1, func(a *intent.App) {
 			a.Ports, a.After = map[string]intent.Port{"http": {}}, after

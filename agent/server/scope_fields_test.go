@@ -54,9 +54,9 @@ var allowedFields = map[string]string{
 	"Apps.Routes":         "Path Port Clients Redirect Sticky",
 }
 
-// TestEveryFieldIsClassedForAConfinedToken sets each field of a declaration in turn, in an app with
+// TestEveryAppFieldIsAllowedOrRefusedForAnUnprivilegedToken sets each field of a declaration in turn, in an app with
 // an image and in one without, and compares the verdict with the field's class.
-func TestEveryFieldIsClassedForAConfinedToken(t *testing.T) {
+func TestEveryAppFieldIsAllowedOrRefusedForAnUnprivilegedToken(t *testing.T) {
 	apps := map[string]func() intent.App{
 		"web": func() intent.App { return topologytest.NewApp("web", 1, topologytest.OwnNetwork) },
 		"job": func() intent.App { return topologytest.NewApp("job", 1) },

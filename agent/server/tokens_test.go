@@ -21,7 +21,7 @@ func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
 	}
 }
 
-func TestOlderMeshAcceptsOnlyJoinTokensWithoutLimits(t *testing.T) {
+func TestMeshOfAnOlderReleaseAcceptsOnlyUnrestrictedJoinTokens(t *testing.T) {
 	authority, err := trust.NewAuthority("id", "test")
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestOnlyAgentsMayForwardACallerIdentity(t *testing.T) {
 	}
 }
 
-func TestAppScopedRulesAreRecognized(t *testing.T) {
+func TestRulesThatAffectOnlyOneAppAreToldApartFromWiderRules(t *testing.T) {
 	for _, c := range []struct {
 		scope, op, target string
 		stays             bool

@@ -22,7 +22,7 @@ func (d dropping) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-func TestProbeCountsRefusalAsAnswer(t *testing.T) {
+func TestRefusedConnectionCountsAsAReachableHost(t *testing.T) {
 	const meshPort, copyPort = "10.0.0.2:7947", "10.0.0.2:20000"
 	for name, c := range map[string]struct {
 		dialer dropping

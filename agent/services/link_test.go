@@ -26,7 +26,7 @@ func startLink(dir string, n names.Network) api.LinkReport {
 	return l.report(api.ServicesKernel)
 }
 
-func TestTunnelKeyIsStableWithinAGeneration(t *testing.T) {
+func TestTunnelKeySurvivesRestartsAndChangesOnRotation(t *testing.T) {
 	dir := t.TempDir()
 	path, block := filepath.Join(dir, linkKeyFile), netip.MustParsePrefix("10.9.0.0/24")
 	n := names.Network{Range: block, Generation: 1, Hosts: map[string]names.Peer{"h1": {Block: block}}}

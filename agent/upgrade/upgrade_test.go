@@ -212,7 +212,7 @@ func (m *machine) outcome() Record {
 	return r
 }
 
-func TestUpgradeOutcomes(t *testing.T) {
+func TestAgentUpgradeInstallsOrRollsBackAndReportsWhy(t *testing.T) {
 	const back = "; the earlier agent runs again"
 	const unlisted = "; the package manager still lists 2-1: install a package to correct that"
 	for _, c := range []struct {

@@ -137,8 +137,8 @@ func TestAgentKeepsRunningAfterLeavingItsMesh(t *testing.T) {
 	await(t, env, 0, "second", "mesh")
 }
 
-// TestAgentThatCannotStart checks the message and the exit code for each cause.
-func TestAgentThatCannotStart(t *testing.T) {
+// TestAgentThatCannotStartNamesTheCauseAndSetsItsExitCode checks the message and the exit code for each cause.
+func TestAgentThatCannotStartNamesTheCauseAndSetsItsExitCode(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -35,9 +35,9 @@ var (
 	readingCommand   = regexp.MustCompile(`^ganglion (status|why|events) `)
 )
 
-// TestReadmeOnOneMachine follows the README's first app without root. It types the commands of the blocks "console dev" into a
+// TestReadmeCommandsForOneMachineGiveTheOutputShown follows the README's first app without root. It types the commands of the blocks "console dev" into a
 // shell at a terminal, and compares their output with the README. A NATS client must get the event that the README names.
-func TestReadmeOnOneMachine(t *testing.T) {
+func TestReadmeCommandsForOneMachineGiveTheOutputShown(t *testing.T) {
 	tiertest.Heavy(t, "needs python3 and curl")
 	for _, program := range []string{"python3", "curl"} {
 		if _, err := os.Stat("/usr/bin/" + program); err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestEachKindOfBuildNamesTheRelease(t *testing.T) {
+func TestVersionStringOfEachKindOfBuildContainsTheRelease(t *testing.T) {
 	for module, want := range map[string]string{
 		"":                                   release + "-dev",
 		"(devel)":                            release + "-dev",

@@ -45,9 +45,9 @@ func randomOutput(rng *rand.Rand) (in intent.Intents) {
 	return in
 }
 
-// TestChangeLimitsHoldUnderRandomInputs changes the output, the leader, the freeze and the missing values
+// TestAutoscalingKeepsToItsRateAndScaleDownLimitsUnderRandomInputs changes the output, the leader, the freeze and the missing values
 // at random. It judges only by the outputs and the states, second by second.
-func TestChangeLimitsHoldUnderRandomInputs(t *testing.T) {
+func TestAutoscalingKeepsToItsRateAndScaleDownLimitsUnderRandomInputs(t *testing.T) {
 	var lowerings, limited int
 	for _, seed := range tiertest.Seeds(t, 10) {
 		rng := rand.New(rand.NewPCG(seed, 0))

@@ -113,7 +113,7 @@ func (d *desk) has(want string) {
 
 const moment = 5 * time.Second
 
-func TestCountGoesUpAtOnceAndDownInSteps(t *testing.T) {
+func TestAutoscalingScalesUpAtOnceAndDownInSteps(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(time.Second, app("worker", 2))
 	d.wants(time.Second, app("worker", 20))
@@ -187,7 +187,7 @@ func TestScaleDownApprovalCoversOnlyTheReviewedCopyCount(t *testing.T) {
 	d.has("web=1")
 }
 
-func TestSmallRemovalIsDelayedWithoutApproval(t *testing.T) {
+func TestLiveProgramRemovesASmallAppAfterADelayAndNeedsNoApproval(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("a", 1), app("b", 1))
 	d.wants(5*time.Minute, app("a", 1))
@@ -231,7 +231,7 @@ func TestLiveProgramIsBlockedAfterTooManyChanges(t *testing.T) {
 	d.has("worker=11")
 }
 
-func TestOscillatingOutputIsBlocked(t *testing.T) {
+func TestLiveProgramWhoseOutputOscillatesIsBlocked(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	for _, v := range strings.Split("ababa", "") {
 		d.wants(moment, app("web", 1, withEnv(v)))
@@ -304,7 +304,7 @@ func TestFreezeAndMassFailureBlockChanges(t *testing.T) {
 	d.has("a=1 b=2 | gate")
 }
 
-func TestProgramCannotTakeOverOtherApps(t *testing.T) {
+func TestLiveProgramCannotTakeOverAppsThatItDoesNotOwn(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Put(app("free", 1))
 	d.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intentsOf(app("taken", 1)), Set: "other"}})
@@ -316,7 +316,7 @@ func TestProgramCannotTakeOverOtherApps(t *testing.T) {
 	d.has("free=2 | failed")
 }
 
-func TestStaleDecisionIsRefused(t *testing.T) {
+func TestLiveProgramOutputBasedOnAnOutdatedStateIsRefused(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	in := ChangeRequest{State: d.State, Obs: d.obs, Program: d.program(), Intents: intentsOf(app("old", 1))}
 	stale := topology.Command{PutIntents: new(ChangeLimiter).FilterChanges(in, d.now).Put}
@@ -324,7 +324,7 @@ func TestStaleDecisionIsRefused(t *testing.T) {
 	d.Refuse(topology.RejectConflict, stale)
 }
 
-func TestNewSecretValueWaitsForItsRollout(t *testing.T) {
+func TestLiveProgramChangeKeepsTheSecretVersionsThatAnAppUses(t *testing.T) {
 	spec := app("web", 1, func(a *intent.App) { a.Secrets = map[string]intent.Secret{"old": {Version: 5}, "new": {Version: 3}} })
 	stored := app("web", 1, func(a *intent.App) { a.Secrets = map[string]intent.Secret{"old": {Version: 4}} })
 	if got := withStoredSecretVersions(spec, stored).Secrets; got["old"].Version != 4 || got["new"].Version != 3 || spec.Secrets["old"].Version != 5 {
@@ -372,7 +372,7 @@ func TestSnapshotRestoreReplacesTheLivePrograms(t *testing.T) {
 	}
 }
 
-func TestProgramNeedsASignatureLikeAPackage(t *testing.T) {
+func TestLiveProgramMustBeSignedIfSignaturesAreRequired(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Must(topology.Command{SetSigning: &topology.SetSigning{Trust: &topology.SigningKey{Name: "ci", Key: "key"}}})
 	d.Must(topology.Command{SetSigning: &topology.SetSigning{Require: new(true)}})
@@ -388,7 +388,7 @@ func TestScaleFromZeroSkipsTheRateLimit(t *testing.T) {
 	d.has("web=1")
 }
 
-func TestBlockedChangesNameTheLimitToRaise(t *testing.T) {
+func TestBlockedLiveProgramChangeNamesTheLimitToRaise(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("wiki", 1, withVolume))
 	for limits, want := range map[intent.LiveLimits]string{
@@ -426,7 +426,7 @@ func TestRemovingDataOnALostHostCannotBeApproved(t *testing.T) {
 	d.has("till=1 | approval")
 }
 
-func TestProgramCannotEnableALocalRepair(t *testing.T) {
+func TestLiveProgramCannotDeclareARuleWithLocalRepairSet(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.output = intent.Intents{Reflexes: []intent.Reflex{{
 		Name: "fix", When: "host.name == 'h1'", Act: []intent.Action{{Op: "run", Target: "/bin/true"}}, LocalRepair: true,

@@ -124,7 +124,7 @@ func TestLiveProgramGivesTheSameOutputFromOnlyTheValuesItRead(t *testing.T) {
 	}
 }
 
-func TestRestrictedViewIgnoresWhatTheProgramDoesNotRead(t *testing.T) {
+func TestLiveProgramInputHashIgnoresValuesTheProgramDoesNotRead(t *testing.T) {
 	reads := []intent.Read{
 		{Topic: intent.TopicHosts}, {Topic: intent.TopicLabel, Name: "gpu"}, {Topic: intent.TopicTime, Every: intent.Hour},
 		{Topic: intent.TopicWanted, App: "a"}, {Topic: intent.TopicRate, App: "a", Name: "m"},

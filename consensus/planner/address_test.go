@@ -44,7 +44,7 @@ func (l *leased) has() (string, uint64) {
 	return lease.Host, lease.Token
 }
 
-func TestAddressGoesToOneHostThatWantsIt(t *testing.T) {
+func TestFloatingIPIsGrantedToExactlyOneOfTheHostsThatClaimIt(t *testing.T) {
 	l := claiming(t, "h1", "h2", "h3")
 	l.decide()
 	if h, _ := l.has(); h != "" {

@@ -135,7 +135,7 @@ func TestAntiAffinityDoesNotStopASingleton(t *testing.T) {
 	}
 }
 
-func TestAntiAffinityCoversTheHostOfAStoppedCopysData(t *testing.T) {
+func TestAntiAffinityAvoidsTheHostWithTheDataOfAnAppScaledToZero(t *testing.T) {
 	db := func(count int) intent.App { return NewApp("db", count, withData(intent.OnLossWait)) }
 	w := newHomeWorld(t, db(1))
 	w.Put(db(0), NewApp("web", 3, avoiding("db")))

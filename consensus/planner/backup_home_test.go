@@ -47,7 +47,7 @@ func TestUnmirroredBackupRunsOnTheDataHost(t *testing.T) {
 	}
 }
 
-func TestUnmirroredBackupAvoidsOlderAgents(t *testing.T) {
+func TestAppWithBackupButNoMirrorIsNotPlacedOnOlderAgents(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	earlier := func(o *HostObs) { o.LevelsBehind = Level - RetentionLevel }
 	w.observe("box1", earlier)

@@ -53,7 +53,7 @@ func TestDataOfAProjectPrefersOneHost(t *testing.T) {
 }
 
 // The service with data waits for a job, while another member has given their group its host.
-func TestProjectsDatabaseJoinsTheHostOfAStatefulAppThatAwaitsAJob(t *testing.T) {
+func TestProjectAppsWithDataShareAHostEvenWhileOneAwaitsAJob(t *testing.T) {
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	setup := NewApp("setup", 1, func(a *intent.App) { a.Once = true })
 	w.putProject("erp", setup, NewApp("assets", 1, with("backend")),
@@ -96,7 +96,7 @@ func TestCopyIsPlacedOnAHostThatHasItsDevice(t *testing.T) {
 	}
 }
 
-func TestAllMissingPathsAreNamed(t *testing.T) {
+func TestUnplacedAppListsAllHostPathsThatItsMountsLack(t *testing.T) {
 	w := newHomeWorld(t)
 	for _, host := range []string{"box1", "box2", "box3"} {
 		w.reportPaths(host, HostPath{Path: "/srv/a", Missing: true}, HostPath{Path: "/srv/b", Missing: true})

@@ -232,7 +232,7 @@ func TestAllCopiesOfAnAppMoveOffACordonedHost(t *testing.T) {
 	}
 }
 
-func TestCordonedCopyStaysForClientsOfAnIsolatedHost(t *testing.T) {
+func TestCopyStaysOnAnIsolatedHostThatReachesNoOtherCopy(t *testing.T) {
 	w, obs := ward(t)
 	w.Put(NewApp("api", 3, Declaring(map[string]intent.Port{"http": {}}), func(a *intent.App) { a.Update.Order = intent.OrderStopFirst }))
 	converge(w, obs)

@@ -256,7 +256,7 @@ func TestLargeDecisionIsSplitIntoBatches(t *testing.T) {
 }
 
 // A stale decision is refused.
-func TestDecisionsCarryTheirRevision(t *testing.T) {
+func TestSchedulingDecisionIsRefusedIfTheStateHasChangedSince(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("db", 1))
 	d := Decide(w.State, obs)

@@ -111,7 +111,7 @@ func TestRolloutWaitsForItsJob(t *testing.T) {
 	}
 }
 
-func TestStableVersionMovesAndScalesWhileAJobBlocksTheNext(t *testing.T) {
+func TestOldVersionStillMovesAndScalesWhileAFailedJobBlocksTheUpdate(t *testing.T) {
 	r := newReleaseSim(t)
 	r.settle(r.applyWhatIf(release("v1", twoCopies)))
 	r.end("mig", RunDone)
@@ -146,7 +146,7 @@ func TestPlanAssumesThatJobsSucceed(t *testing.T) {
 	}
 }
 
-func TestVersionWaitsForItsCertificate(t *testing.T) {
+func TestRolloutWaitsForTheTLSCertificateOfTheNewVersion(t *testing.T) {
 	const name = "web.example.com"
 	r := newReleaseSim(t)
 	r.settle(r.apply(Command{SetLevel: &RaiseFeatureLevel{Level: Level}}))

@@ -91,7 +91,7 @@ func TestDrainStartsReplacementsFirst(t *testing.T) {
 
 // Cancelling a drain cancels its replacement. If a replacement does not become ready, the copy
 // moves without one.
-func TestDrainReplacementIsCancelledOrSkipped(t *testing.T) {
+func TestSurgeCopyOfADrainIsDroppedOnUndrainOrIfItNeverGetsReady(t *testing.T) {
 	w, obs := lopsidedMesh(t, Rebalance{})
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
 	p := begin(t, w, obs)

@@ -174,7 +174,7 @@ func TestFailurePolicyAppliesToErrorRates(t *testing.T) {
 	r.want("the share has fallen", "done")
 }
 
-func TestBlueStandsByWhileGreenIsTested(t *testing.T) {
+func TestBlueGreenUpdateReturnsTrafficToOldCopiesIfTheNewOnesFail(t *testing.T) {
 	r := newErrorRig(t, func(a *intent.App) {
 		a.Update.Strategy, a.Update.OnFailure = intent.StrategyBlueGreen, intent.OnFailureHold
 	})
@@ -254,7 +254,7 @@ func TestRandomRolloutsWithFailingRequests(t *testing.T) {
 	}
 }
 
-func TestFewFailedRequestsPauseTheUpdate(t *testing.T) {
+func TestUpdateWithFewRequestsAllFailedWaitsAndThenRollsBack(t *testing.T) {
 	r := newErrorRig(t, func(*intent.App) {})
 	few := TrialObs{Requests: 3, Errors: 3, Counted: time.Minute}
 	r.counts(few, few)

@@ -63,7 +63,7 @@ func TestUnmovableFailingCopyShowsItsFailureCause(t *testing.T) {
 
 // Moving failing copies off a host costs one token for all of its copies. Other hosts and
 // reflexes wait until a token is free.
-func TestFailingCopiesLeaveWithinTheBudget(t *testing.T) {
+func TestMovesOfFailingCopiesAreRateLimitedByTheActionBudget(t *testing.T) {
 	w, obs := ten(t)
 	for i := range 20 {
 		w.Put(NewApp(fmt.Sprintf("app%d", i), 1))

@@ -13,10 +13,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestGroupsUnderRandomFaults runs meshes through random faults, changes and moves while their apps join and
+// TestColocatedAppsKeepOneHostAndTheirDataUnderRandomFaults runs meshes through random faults, changes and moves while their apps join and
 // leave groups. Each copy that mounts a shared volume sees all that any copy has written there, and
 // at rest each group is on one host.
-func TestGroupsUnderRandomFaults(t *testing.T) {
+func TestColocatedAppsKeepOneHostAndTheirDataUnderRandomFaults(t *testing.T) {
 	moved, joined := 0, 0
 	for _, seed := range seeds(t, histories) {
 		w := groupHistory(t, seed, false)

@@ -190,7 +190,7 @@ func TestGroupWaitsForARunningJobBeforeItMoves(t *testing.T) {
 	}
 }
 
-func TestGroupStartsEmptyOnlyIfAllMembersAllowIt(t *testing.T) {
+func TestColocatedAppsStartWithEmptyVolumesOnlyIfAllAllowIt(t *testing.T) {
 	empty := ownVolume(intent.Volume{OnLoss: intent.OnLossEmpty})
 	w := newHomeWorld(t, NewApp("a", 1, empty), NewApp("b", 0, with("a"), ownVolume(intent.Volume{})), NewApp("c", 1, with("a")))
 	w.Put(NewApp("b", 1, with("a"), ownVolume(intent.Volume{})))
@@ -262,7 +262,7 @@ func TestGroupMembersAreMirroredToTheSameHosts(t *testing.T) {
 
 // A copy with missing data keeps its holders. If the group followed them, each decision could choose
 // another successor, and each change would set a mirror aside.
-func TestCopyWithMissingDataDoesNotPickTheGroupsMirrorHosts(t *testing.T) {
+func TestColocatedAppsDoNotFollowTheMirrorHostOfACopyWithMissingData(t *testing.T) {
 	mirrored := ownVolume(intent.Volume{Mirror: &intent.Mirror{}})
 	w := newHomeWorld(t, NewApp("a", 1, mirrored), NewApp("z", 1, with("a"), mirrored))
 	gone, _ := w.App("a").DataLocation(0)
@@ -339,7 +339,7 @@ func TestVolumeOwnerOutlivesAppsThatMountIt(t *testing.T) {
 	}
 }
 
-func TestOwnerOfANamespaceIsUpdatedInPlace(t *testing.T) {
+func TestAppThatSharesItsNetworkNamespaceUpdatesWithoutAnExtraCopy(t *testing.T) {
 	network := func(name string) shape { return func(a *intent.App) { a.Run.Network = name } }
 	w := newHomeWorld(t, NewApp("vpn", 1, network("none")), NewApp("web", 1, network("app:vpn")))
 	w.Put(NewApp("vpn", 1, network("none"), takesCPU(1)))

@@ -76,7 +76,7 @@ func TestFailedRolloutStaysHeldWhenItsOnlyCopyBecomesReady(t *testing.T) {
 	w.wantState("api", AppHeld)
 }
 
-func TestScalingKeepsACopyThatHasJustRecovered(t *testing.T) {
+func TestScalingUpDoesNotRestartACopyThatHasJustRecovered(t *testing.T) {
 	w := heldWorld(t, NewApp("api", 1))
 	w.is("api", CopyRunning, readyFor(time.Second, true))
 	before, _ := w.State.Placement(CopyKey{App: "api"})

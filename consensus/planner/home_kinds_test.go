@@ -213,7 +213,7 @@ func TestScaleDownKeepsTheFirstCopyWithData(t *testing.T) {
 	}
 }
 
-func TestScaleDownKeepsAnUnplacedFirstCopy(t *testing.T) {
+func TestScaleDownKeepsCopyZeroEvenIfItIsNotPlacedOnAHost(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
@@ -235,7 +235,7 @@ func TestScaleDownIgnoresDataOfARemovedCopy(t *testing.T) {
 	w.expectOnlyCopy(1)
 }
 
-func TestScaleDownKeepsTheFirstCopyOfARemovedHost(t *testing.T) {
+func TestScaleDownKeepsCopyZeroWaitingForDataOnARemovedHost(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	home := w.hostOf("db")

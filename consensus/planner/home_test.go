@@ -184,7 +184,7 @@ func TestAddingAFirstVolumeRestartsNothing(t *testing.T) {
 	}
 }
 
-func TestCopyStartsEmptyElsewhereIfAllowed(t *testing.T) {
+func TestCopyOfALostHostRestartsWithAnEmptyVolumeIfAllowed(t *testing.T) {
 	w := newHomeWorld(t, NewApp("cache", 1, withData(intent.OnLossEmpty)))
 	old := w.hostOf("cache")
 	w.lose(old)

@@ -280,7 +280,7 @@ func TestMissedScheduledRunsAreMadeUpAtMostOnce(t *testing.T) {
 	}
 }
 
-func TestClockSetBackRepeatsNothing(t *testing.T) {
+func TestScheduledJobDoesNotRunAgainWhenTheClockIsSetBack(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(scheduled("job", "@hourly"))
 	w.settle()
@@ -300,9 +300,9 @@ func TestClockSetBackRepeatsNothing(t *testing.T) {
 	w.done("job")
 }
 
-// TestScheduleOutlivesAWrongClock sets the leader's clock wrong for a moment. The
+// TestScheduledJobRunsOnTimeAfterTheClockWasBrieflyWrong sets the leader's clock wrong for a moment. The
 // next run begins when it is due by the right clock, and none begins twice.
-func TestScheduleOutlivesAWrongClock(t *testing.T) {
+func TestScheduledJobRunsOnTimeAfterTheClockWasBrieflyWrong(t *testing.T) {
 	for _, c := range []struct{ schedule, wrong, next string }{
 		{"@hourly", "2028-03-01 13:30:00", "2026-03-01 14:00:00"},
 		{"@hourly", "2028-03-01 14:00:00", "2026-03-01 14:00:00"},

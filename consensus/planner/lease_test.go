@@ -260,7 +260,7 @@ func TestSingletonIsStoppedBeforeItMoves(t *testing.T) {
 	}
 }
 
-func TestChangeOfVersionKeepsTheLease(t *testing.T) {
+func TestSingletonKeepsItsLeaseAcrossUpdatesAndRestarts(t *testing.T) {
 	l := newLeased(t, "a", "b", "c")
 	first := l.lease()
 	l.Put(singleton("db", func(a *intent.App) { a.Run.Command = []string{"/bin/db2"} }))
@@ -325,7 +325,7 @@ func TestDeletedSingletonKeepsItsLeaseUntilItHasEnded(t *testing.T) {
 }
 
 // A rebooted host reports that none of its copies runs.
-func TestRebootedHolderGetsANewLease(t *testing.T) {
+func TestSingletonGetsANewLeaseAfterItsHostReboots(t *testing.T) {
 	l := newLeased(t, "a", "b", "c")
 	first := l.lease()
 	o := l.obs.Hosts[first.Host]

@@ -33,7 +33,7 @@ func (w *homeWorld) reportLineage(l Lineage) {
 	w.observe(h.Host, func(o *HostObs) { o.Lineages = []CopyLineage{{Copy: db0, Data: h.Data.ID, Lineage: l}} })
 }
 
-func TestFailoverBoundsDataLoss(t *testing.T) {
+func TestNoAutomaticFailoverToAMirrorThatIsTooOldOrSuperseded(t *testing.T) {
 	const off = time.Hour // see lose
 	for name, c := range map[string]struct {
 		age, maxAge time.Duration // at the loss
@@ -60,7 +60,7 @@ func TestFailoverBoundsDataLoss(t *testing.T) {
 	}
 }
 
-func TestMirrorOfAbandonedDataIsChosenLast(t *testing.T) {
+func TestRecoveryPrefersAnOlderMirrorToOneWithDivergedData(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
 	holders := w.holders()
 	w.mirror(holders[0], 9, 0)
@@ -126,7 +126,7 @@ func TestDrainWaitsForTheFinalMirrorSync(t *testing.T) {
 	}
 }
 
-func TestRemediesAreOrderedByDataLoss(t *testing.T) {
+func TestDataRecoveryOptionsAreOrderedByDataLoss(t *testing.T) {
 	w := newHomeWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{PutSecret: new(NewPutSecret(w.State, "pw", SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}))})
@@ -162,7 +162,7 @@ func TestRemediesAreOrderedByDataLoss(t *testing.T) {
 }
 
 // Commands take a stopped copy for one that is to stay stopped, and would end before its start.
-func TestCopyThatIsRestoredInPlaceIsNotStopped(t *testing.T) {
+func TestCopyRestoredOnItsHostIsShownAsPendingNotStopped(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	home := w.hostOf("db")
 	w.observe(home, func(o *HostObs) {
@@ -173,7 +173,7 @@ func TestCopyThatIsRestoredInPlaceIsNotStopped(t *testing.T) {
 	}
 }
 
-func TestStartAfterTheFinalSyncCancelsTheMove(t *testing.T) {
+func TestDataMoveIsCancelledIfTheCopyStartsAfterTheFinalSync(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	home := w.hostOf("db")
 	to := w.other(home)
@@ -190,7 +190,7 @@ func TestStartAfterTheFinalSyncCancelsTheMove(t *testing.T) {
 	}
 }
 
-func TestStartDuringTheFinalSyncWaitsForTheMove(t *testing.T) {
+func TestAppStartedDuringTheFinalSyncOfAMoveWaitsForTheMove(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	to := w.other(w.hostOf("db"))
 	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})

@@ -334,7 +334,7 @@ func TestRollingRebootReportsWhyItStoppedEarly(t *testing.T) {
 	}
 }
 
-func TestRebootKeepsADrain(t *testing.T) {
+func TestDrainedHostStaysDrainedAfterARollingReboot(t *testing.T) {
 	s := newRebootSim(t, 1, 4)
 	s.Must(Command{SetDrain: &SetDrain{Host: "h4", Drain: DrainDraining}})
 	s.declare()

@@ -46,7 +46,7 @@ func (s *sim) checkOrderAndPatience(c Command) {
 	}
 }
 
-// TestMigratingUpdatesUnderRandomFaults is TestGroupsUnderRandomFaults with versions that migrate, start first or stop first.
+// TestMigratingUpdatesUnderRandomFaults is TestColocatedAppsKeepOneHostAndTheirDataUnderRandomFaults with versions that migrate, start first or stop first.
 func TestMigratingUpdatesUnderRandomFaults(t *testing.T) {
 	surged, migrated := 0, 0
 	for _, seed := range seeds(t, histories/2) {
@@ -59,9 +59,9 @@ func TestMigratingUpdatesUnderRandomFaults(t *testing.T) {
 	}
 }
 
-// TestRolloutsOnSharedData is TestRolloutsKeepTheirInvariantsUnderRandomFaults for an app with a shared volume. Each slow version migrates
+// TestRolloutsWithASharedVolumeKeepTheirInvariantsUnderFaults is TestRolloutsKeepTheirInvariantsUnderRandomFaults for an app with a shared volume. Each slow version migrates
 // beyond the deadline, and has to succeed. Without faults, an app that starts first never lacks a copy.
-func TestRolloutsOnSharedData(t *testing.T) {
+func TestRolloutsWithASharedVolumeKeepTheirInvariantsUnderFaults(t *testing.T) {
 	ends := map[string]int{}
 	for _, seed := range seeds(t, 40) {
 		tr := newTrial(t, seed, ends)

@@ -32,7 +32,7 @@ func TestFailedRollbackSuggestsRestoringTheBackupBeforeTheUpdate(t *testing.T) {
 	}
 }
 
-func TestWhichVersionsMayMigrateOrSurge(t *testing.T) {
+func TestVolumeChangesDecideIfAnUpdateMayMigrateDataOrOverlapCopies(t *testing.T) {
 	volume := func(v intent.Volume) func(*intent.App) {
 		return func(a *intent.App) { a.Volumes = map[string]intent.Volume{"up": v} }
 	}

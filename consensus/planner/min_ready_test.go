@@ -220,7 +220,7 @@ func TestChangeBlockedByMinReadyIsExplainedAndResumes(t *testing.T) {
 	}
 }
 
-func TestMinReadyDoesNotBlockRepairs(t *testing.T) {
+func TestMinReadyDoesNotBlockTheRollbackOfAHungUpdate(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "first", ownData))
 	s.Put(replicas(3, 2, "second", ownData, func(a *intent.App) { a.Run.Env["GOES"] = "hang" }))
 	s.wait(1)
@@ -232,7 +232,7 @@ func TestMinReadyDoesNotBlockRepairs(t *testing.T) {
 	}
 }
 
-func TestMinReadyBlocksAGroupMove(t *testing.T) {
+func TestMoveOfColocatedAppsIsBlockedIfTooFewCopiesWouldStayReady(t *testing.T) {
 	shared := func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {Shared: true, Path: "/data"}} }
 	s := newQuorumSim(t, 1, 2, replicas(2, 1, "first", shared))
 	s.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}})

@@ -52,7 +52,7 @@ func TestLostMirrorIsKeptUntilItsReplacementIsComplete(t *testing.T) {
 	}
 }
 
-func TestFullMirrorHostIsDroppedAtOnceIfTheCopyHasNoData(t *testing.T) {
+func TestMirrorHostWithAFullDiskAndNoMirrorYetIsReplacedAtOnce(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	first, key := w.holders()[0], CopyKey{App: "db"}
 	w.mirror(first, 1, 0)
@@ -109,7 +109,7 @@ func TestMirrorIsOverdueAfterTwoIntervalsAndAMinute(t *testing.T) {
 }
 
 // A holder reports a long pause until its next one, so a raised limit must end the warning here.
-func TestStatusReportsAMirrorPauseOnlyIfItIsLongForTheDeclaredLimit(t *testing.T) {
+func TestStatusReportsAPauseForMirroringOnlyIfItNearsTheLimit(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	w.mirror(w.holders()[0], 1, 0)
 	for reported, want := range map[int64][2]int64{1000: {}, 1001: {1001, 2000}} {

@@ -163,7 +163,9 @@ var seededBugs = []mutanttest.Bug{
 	},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
+	mutanttest.Fit(t, "../..", seededBugs)
+}
 
 // Each bug is caught by the checks of random histories, or by a fixed history that is too rare
 // at random (make mutants).
@@ -179,11 +181,11 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		"TestMissingHostsDoNotBlockARollout",
 		"TestRolloutFailsAfterTwoHostsDieWithTheNewVersion",
 		"TestRolloutsKeepTheirInvariantsUnderRandomFaults",
-		"TestRolloutsOnSharedData",
+		"TestRolloutsWithASharedVolumeKeepTheirInvariantsUnderFaults",
 		"TestMigratingUpdatesUnderRandomFaults",
 		"TestDisruptionBudgetDoesNotBlockARollback",
 		"TestChangeBlockedByMinReadyIsExplainedAndResumes",
-		"TestMinReadyDoesNotBlockRepairs",
+		"TestMinReadyDoesNotBlockTheRollbackOfAHungUpdate",
 		"TestUpdateCausesOnlyOneRoleFailover",
 		"TestMinReadyHoldsUnderRandomFaults",
 		"TestDrainStartsReplacementsFirst",

@@ -151,7 +151,7 @@ func TestStaleReportDoesNotConfirmAStop(t *testing.T) {
 }
 
 // A host counts as drained only after it has reported on all its assignments.
-func TestHostIsDrainedOnlyAfterItsReport(t *testing.T) {
+func TestHostCountsAsDrainedOnlyAfterReportingThatItRunsNothing(t *testing.T) {
 	w, obs := takenAway(t)
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
 	for _, c := range Decide(w.State, obs).Commands {
@@ -170,7 +170,7 @@ func TestHostIsDrainedOnlyAfterItsReport(t *testing.T) {
 
 // A possible orphan keeps its ports and memory until the host reports its end. Only the same
 // copy may reuse them earlier.
-func TestOrphanKeepsItsPortsAndMemory(t *testing.T) {
+func TestOrphanedProcessKeepsItsPortsAndMemoryReservedUntilItEnds(t *testing.T) {
 	static := func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {Static: 8080}} }
 	big := func(a *intent.App) { a.Resources.Memory = 5 << 30 }
 	dynamic := func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {}} }

@@ -259,7 +259,7 @@ func TestPlanListsCopiesThatAreDown(t *testing.T) {
 	}
 }
 
-func TestPlanCountsCapacity(t *testing.T) {
+func TestPlanReportsFreeCPUMemoryAndPortsOfEachHost(t *testing.T) {
 	w, obs := ten(t)
 	h := obs.Hosts["h5"]
 	h.Ports = []int{20001, 80}

@@ -74,7 +74,7 @@ func TestSecondDrainMovesNoReplicaWhileAnotherIsBeingMoved(t *testing.T) {
 	}
 }
 
-func TestReplacedMemberDoesNotBootstrapOnAnOlderMesh(t *testing.T) {
+func TestReplacementCopyIsToldItIsAReplacementAtAnOlderFeatureLevel(t *testing.T) {
 	w := newHomeWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Put(replicas(2, 1, "1", ownData))

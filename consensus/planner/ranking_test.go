@@ -30,7 +30,7 @@ func randomMesh(w *World, rnd *rand.Rand) Observations {
 	return obs
 }
 
-func TestRankingAgreesWithTheScheduler(t *testing.T) {
+func TestCachedHostRankingPicksTheSameHostsAsTheScheduler(t *testing.T) {
 	compared := 0
 	for _, seed := range tiertest.Seeds(t, 300) {
 		w, rnd := NewWorld(t), rand.New(rand.NewPCG(seed, 0))

@@ -119,7 +119,7 @@ func TestReplacementCopyIsCancelledIfUnneededOrAnotherChangeBegins(t *testing.T)
 
 // While another copy is unhealthy, a replacement takes over only from a copy that is not
 // ready.
-func TestReplacementWaitsForUnhealthyCopies(t *testing.T) {
+func TestReadyCopyIsNotReplacedWhileAnotherCopyIsUnhealthy(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	p := begin(t, w, obs)
 	well(w.State, obs)

@@ -229,7 +229,7 @@ func TestFailingStagedRuleIsReverted(t *testing.T) {
 }
 
 // The log has no record of a local repair, so the last report of its host is the evidence.
-func TestRuleIsRevertedIfItsRepairSilencesTheHost(t *testing.T) {
+func TestNewRuleIsRevertedIfAHostStopsReportingAfterItsRepair(t *testing.T) {
 	for name, c := range map[string]struct {
 		change    func(*HostObs)
 		takenBack bool

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestAppsWithServiceReferencesAvoidUnsupportedHosts(t *testing.T) {
+func TestAppsThatUseServiceAddressesAvoidHostsWithoutThem(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, Declaring(map[string]intent.Port{"pg": {}})))
 	able := w.other(w.hostOf("db"))
 	for name, o := range w.obs.Hosts {

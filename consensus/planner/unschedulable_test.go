@@ -189,7 +189,7 @@ func TestRolloutFailsAfterTwoHostsDieWithTheNewVersion(t *testing.T) {
 }
 
 // A copy that a user had stopped comes back stopped with its host.
-func TestStoppedCopyComesBackStopped(t *testing.T) {
+func TestStoppedCopyStaysStoppedAfterItsHostIsDrainedAndUndrained(t *testing.T) {
 	s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(1, 23)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 	for _, name := range []string{"h1", "h2", "h3"} {
 		s.addHost(name, "a")

@@ -44,7 +44,7 @@ func TestCopyStopsGettingNewConnectionsShortlyBeforeItsUpdate(t *testing.T) {
 	}
 }
 
-func TestStopFirstDrainsTheNextCopyWhileTheLastIsVerified(t *testing.T) {
+func TestStopFirstUpdateDrainsTheNextCopyWhileThePreviousIsVerified(t *testing.T) {
 	for name, c := range map[string]struct {
 		count    int
 		readyFor time.Duration // of the first new copy

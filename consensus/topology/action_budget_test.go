@@ -10,7 +10,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestBudgetTokensAreGrantedAndSettled(t *testing.T) {
+func TestActionBudgetGrantIsSettledOnlyOnceAndOnlyByItsHost(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2")
 	revision := w.State.Revision()

@@ -363,9 +363,9 @@ func TestReapplyRetriesAHaltedRollout(t *testing.T) {
 	}
 }
 
-// TestRolledBackVersionIsReportedAsGivenUp: a rollback has nothing left to undo where the mesh was faster, or another
+// TestAppReportsWhichVersionWasRolledBack: a rollback has nothing left to undo where the mesh was faster, or another
 // rollback is under way, and only there.
-func TestRolledBackVersionIsReportedAsGivenUp(t *testing.T) {
+func TestAppReportsWhichVersionWasRolledBack(t *testing.T) {
 	w := newWorld(t)
 	var versions []string
 	put := func(n string) {

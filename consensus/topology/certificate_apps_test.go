@@ -61,7 +61,7 @@ func TestFailedRenewalIsTriedDaily(t *testing.T) {
 	w.expectOn(62, 2, 2)
 }
 
-func TestRenewalWaitsForAnUpdateAndOutlastsARollback(t *testing.T) {
+func TestCertificateRenewalWaitsForAnUpdateAndSurvivesARollback(t *testing.T) {
 	w := newPairWorld(t)
 	w.Must(w.declaring(intent.TLSAuto, certified, "two"))
 	w.Must(putPair(w.State, "second"))

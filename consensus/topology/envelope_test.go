@@ -6,7 +6,7 @@ import (
 )
 
 // An entry that a release does not know halts it, unless it may be skipped.
-func TestUnknownCommandHaltsUnlessItMayBeSkipped(t *testing.T) {
+func TestUnknownRaftCommandIsAnErrorUnlessMarkedIgnorable(t *testing.T) {
 	encode := func(e envelope) []byte {
 		data, err := commandCodec.enc.Marshal(e)
 		if err != nil {

@@ -166,7 +166,7 @@ func TestRootInContainersCanBeForbidden(t *testing.T) {
 
 // image_root=off waits until no version with root runs or can return by itself, and then no user
 // can bring one back.
-func TestImageRootOffIsRefusedWhileAVersionWithRootCanStillRun(t *testing.T) {
+func TestForbiddingRootInImagesIsRefusedWhileARootVersionCanRun(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("shop", 1, imaged("1", "root")))
@@ -190,7 +190,7 @@ func TestImageRootOffIsRefusedWhileAVersionWithRootCanStillRun(t *testing.T) {
 	w.Refuse(RejectConflict, Command{Restore: &stable})
 }
 
-func TestForbiddingRootCoversCopiesOfAnAbandonedVersion(t *testing.T) {
+func TestRootCannotBeForbiddenWhileACopyOfAnOldVersionRunsAsRoot(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("shop", 1, imaged("1", "root")))
@@ -265,7 +265,7 @@ func TestUpdateToAnImageMovesOffUnsupportedHosts(t *testing.T) {
 
 // A host keeps the layers of all kept versions, and prefetches only the declared image. The
 // signature of an image admits it without signatures of its layers.
-func TestWhichImageLayersAreKeptPrefetchedAndAdmitted(t *testing.T) {
+func TestHostGetsLayersOfAllKeptVersionsAndOnlyImagesNeedSigning(t *testing.T) {
 	w := signingWorld(t)
 	for _, id := range []string{"1", "2"} {
 		mustSay(t, w.Refuse(RejectConflict, putting(NewApp("shop", 1, imaged(id, "")))), "artifact sign "+digestOf(id))

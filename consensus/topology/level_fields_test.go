@@ -64,7 +64,7 @@ func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField
 
 // A voter halts at a field that it does not know. A new field therefore needs a level that no
 // release has, also within a field that has a level already.
-func TestEveryStoredFieldHasAMeshLevel(t *testing.T) {
+func TestNewRaftStateFieldsRequireAnUnreleasedFeatureLevel(t *testing.T) {
 	data, err := os.ReadFile(releasedFields)
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestEveryStoredFieldHasAMeshLevel(t *testing.T) {
 }
 
 // The table lists only stored fields, each once, and none above the level of this release.
-func TestFeatureTableListsOnlyStoredFields(t *testing.T) {
+func TestVersionGatedFeaturesNameOnlyFieldsStoredInRaft(t *testing.T) {
 	fields := StoredFields(t)
 	for _, f := range features {
 		if f.Level == 0 || f.Level > Level || f.usedBy != nil && f.Name == "" {

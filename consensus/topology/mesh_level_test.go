@@ -12,7 +12,7 @@ import (
 
 // The proposer's release names a version permanently, for all voters. A release with other
 // defaults keeps the version, and restarts nothing when only the count changes.
-func TestVersionHashIsFixedByTheProposer(t *testing.T) {
+func TestVotersKeepTheAppVersionHashThatTheProposerComputed(t *testing.T) {
 	w := newWorld(t)
 	spec := NewApp("web", 1)
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}, Versions: map[string]string{"web": "by-another"}}})
@@ -50,7 +50,7 @@ func TestMeshLevelNeverFalls(t *testing.T) {
 }
 
 // A field is found wherever a command carries it, and only if it is set.
-func TestFieldsAboveTheMeshLevelAreDetected(t *testing.T) {
+func TestCommandFieldsThatNeedANewerFeatureLevelAreDetected(t *testing.T) {
 	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"topology.Command.Thaw"}}}}
 	check := func(path string) Command {
 		a := intent.App{Name: "web", Checks: []intent.Check{{Type: "http", Path: path}}}
@@ -110,7 +110,7 @@ func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 }
 
 // A host knows a feature from the feature's own level on.
-func TestHostBelowAFeaturesLevelLacksThatFeature(t *testing.T) {
+func TestOlderAgentIsReportedAsLackingAppFeaturesOfNewerLevels(t *testing.T) {
 	for _, c := range []struct {
 		spec  intent.App
 		level uint

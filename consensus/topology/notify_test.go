@@ -19,7 +19,7 @@ func (w *world) recordAlerts(name string, alerts ...Alert) Command {
 	return Command{RecordAlerts: &RecordAlerts{Name: name, Expect: n.Recorded, Alerts: alerts}}
 }
 
-func TestWebhookKeepsItsSecretAndIsPrunedWithItsApplySet(t *testing.T) {
+func TestWebhooksSecretCannotBeDeletedUntilTheWebhookIsPruned(t *testing.T) {
 	w := newWorld(t)
 	ops := intent.Notify{Name: "ops", URLSecret: "hook"}
 	w.refuseWith(RejectUnknown, putNotify("base", ops), "ganglion secret set hook")

@@ -10,7 +10,7 @@ import (
 )
 
 // A one-off of an app without copies gives its data a home. Whatever takes the data or the host away ends it.
-func TestOneOffTaskEndsWithItsDataOrHost(t *testing.T) {
+func TestOneOffTaskEndsWhenItsAppIsDeletedOrMovedOrItsHostDrained(t *testing.T) {
 	for name, end := range map[string]func(id uint64) Command{
 		"its host": func(id uint64) Command { return Command{EndOneOff: &EndOneOff{ID: id, Host: "h1"}} },
 		"delete":   func(uint64) Command { return Command{DeleteApp: &DeleteApp{Name: "db"}} },

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestHostRequirementsExcludeBundledFiles(t *testing.T) {
+func TestHostNeedNotProvideProgramsFromAPackageImageOrVolume(t *testing.T) {
 	volumes := map[string]intent.Volume{"data": {Path: "/srv/shop/data"}, "state": {}}
 	for name, c := range map[string]struct {
 		run  intent.Run

@@ -57,7 +57,7 @@ func TestNewRuleSyntaxRequiresUpgradedVoters(t *testing.T) {
 	}
 }
 
-func TestCronDaysAreMadeExplicitAfterAnUpgrade(t *testing.T) {
+func TestAmbiguousCronDayFieldsAreRewrittenOnceTheMeshIsUpgraded(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {
 		w := newWorld(t)

@@ -53,7 +53,7 @@ func TestServicePortsFollowThePublishSetting(t *testing.T) {
 	want("81<- 80<- ")
 }
 
-func TestAPublishedPortHasOneApp(t *testing.T) {
+func TestPublishedPortCannotBeUsedByASecondApp(t *testing.T) {
 	w := serviceWorld(t)
 	w.Enrol("h1")
 	w.Put(publishing("web", intent.Port{Publish: "80"}), onHostPort("db", 5432), onHostPort("free", 0))

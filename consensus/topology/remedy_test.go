@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestRemediesAreOrderedByDataLoss(t *testing.T) {
+func TestDataRecoveryOptionsAreOrderedByLeastDataLoss(t *testing.T) {
 	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	kept := func(r Relation, age time.Duration) KeptData {
 		return KeptData{ID: "0123456789", Host: "h3", Relation: r, Written: noon.Add(-age)}

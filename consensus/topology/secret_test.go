@@ -103,7 +103,7 @@ func TestOldSecretValueIsKeptUntilTheRolloutSucceeds(t *testing.T) {
 	w.keeps("pw", 3)
 }
 
-func TestPutSecretRejectsAStaleView(t *testing.T) {
+func TestSecretWriteBasedOnOutdatedStateIsRejected(t *testing.T) {
 	w := withSecret(t, "")
 	stale := w.nextValue("pw")
 	w.putBound(NewApp("db", 1, uses("pw", ""), runs("/bin/other")))
@@ -120,7 +120,7 @@ func TestPutSecretRejectsAStaleView(t *testing.T) {
 	}
 }
 
-func TestSecretsAreBounded(t *testing.T) {
+func TestTotalSizeOfSecretsIsLimited(t *testing.T) {
 	w := newWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RetentionLevel}})
 	large := func(name string) Command {
@@ -135,7 +135,7 @@ func TestSecretsAreBounded(t *testing.T) {
 	w.Must(large("s0")) // the old value makes room
 }
 
-func TestDeleteSecretNamesItsApps(t *testing.T) {
+func TestDeletingASecretInUseIsRefusedAndNamesTheApps(t *testing.T) {
 	w := withSecret(t, "")
 	w.putBound(NewApp("web", 1, uses("pw", "")))
 	del := Command{DeleteSecret: &DeleteSecret{Name: "pw"}}
@@ -280,7 +280,7 @@ func TestSecretsRequireUpgradedVoters(t *testing.T) {
 	}
 }
 
-func TestRetiredValuesAreKeptForSevenDays(t *testing.T) {
+func TestReplacedSecretValuesAreKeptForSevenDays(t *testing.T) {
 	w := withSecret(t, "")
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RetentionLevel}})
 	onDay := func(day int64, c Command) {

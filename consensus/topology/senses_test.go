@@ -17,9 +17,9 @@ func putSenses(set string, list ...intent.Sense) Command {
 	return Command{PutIntents: &PutIntents{Intents: intent.Intents{Senses: list}, Set: set}}
 }
 
-// TestSensesReachEveryHost: a sense is in the assignments of every host. Applying it unchanged
+// TestDeclaredSensorIsAssignedToEveryHost: a sense is in the assignments of every host. Applying it unchanged
 // does not change the assignments.
-func TestSensesReachEveryHost(t *testing.T) {
+func TestDeclaredSensorIsAssignedToEveryHost(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(putSenses("", warmth("warm", "/a")))
@@ -53,9 +53,9 @@ func TestSensesReachEveryHost(t *testing.T) {
 	w.Refuse(RejectUnknown, Command{DeleteSense: &DeleteSense{Name: "cold"}})
 }
 
-// TestSensesAreRemoved: senses are removed by name, or by applying their set without them. Senses of
+// TestUserDefinedSensesAreRemovedByDeleteOrPrune: senses are removed by name, or by applying their set without them. Senses of
 // other sets stay.
-func TestSensesAreRemoved(t *testing.T) {
+func TestUserDefinedSensesAreRemovedByDeleteOrPrune(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(putSenses("ops", warmth("warm", "/a")))

@@ -33,7 +33,7 @@ func (w *world) service(app string) ServiceStatus {
 	return *st
 }
 
-func TestServicePortNumbers(t *testing.T) {
+func TestServicePortNumbersAreDeclaredDefaultOrHashedFromTheName(t *testing.T) {
 	w := serviceWorld(t)
 	w.Put(NewApp("web", 1, Declaring(map[string]intent.Port{
 		"admin": {Static: 9000}, "api": {Static: 9001, Service: 443}, "http": {}, "https": {}, "other": {},

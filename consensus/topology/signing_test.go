@@ -80,9 +80,9 @@ func TestUnsignedPackagesAreRefusedIfSignaturesAreRequired(t *testing.T) {
 	w.Put(NewApp("web", 1, packaged(digestOf("2"))))
 }
 
-// TestAdmittedPackageSurvivesPolicyChange: neither a new policy nor the removal of a key affects apps declared
+// TestDeployedPackageKeepsRunningWhenSignaturesBecomeRequired: neither a new policy nor the removal of a key affects apps declared
 // earlier. Changing such an app needs a signature.
-func TestAdmittedPackageSurvivesPolicyChange(t *testing.T) {
+func TestDeployedPackageKeepsRunningWhenSignaturesBecomeRequired(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	old := NewApp("old", 1, packaged(digestOf("1")))
@@ -214,8 +214,8 @@ func TestInvalidSigningPolicyChangesAreRefused(t *testing.T) {
 	w.Refuse(RejectInvalid, Command{PutSignature: &PutSignature{Digest: digestOf("1"), Key: "key a", Text: strings.Repeat("x", MaxSignature+1)}})
 }
 
-// TestSignaturesAreBounded: the oldest signature that no kept version needs is dropped.
-func TestSignaturesAreBounded(t *testing.T) {
+// TestOldestUnneededPackageSignatureIsDroppedAtTheLimit: the oldest signature that no kept version needs is dropped.
+func TestOldestUnneededPackageSignatureIsDroppedAtTheLimit(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("0"), "key r")
 	w.Put(NewApp("web", 1, packaged(digestOf("0"))))
@@ -313,8 +313,8 @@ func TestSigningPolicyDecidesWhichPackagesRun(t *testing.T) {
 	}
 }
 
-// TestPlanAsksForNoSignature: a plan may name packages that are not pushed yet.
-func TestPlanAsksForNoSignature(t *testing.T) {
+// TestPlanDoesNotRequirePackagesToBeSigned: a plan may name packages that are not pushed yet.
+func TestPlanDoesNotRequirePackagesToBeSigned(t *testing.T) {
 	w := signingWorld(t)
 	put := putting(NewApp("web", 1, packaged(digestOf("1")))).PutIntents
 	if p := planner.Plan(w.State, Observations{}, WhatIf{Put: put}); p.Err != nil || len(p.Changes) != 1 {

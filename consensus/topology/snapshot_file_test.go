@@ -11,7 +11,7 @@ import (
 
 // The first release reads files of snapshot save strictly: they have the fields that it
 // knows, and no others.
-func TestBackupHasTheFieldsOfTheFirstRelease(t *testing.T) {
+func TestSnapshotFileHasExactlyTheFieldsThatTheFirstReleaseReads(t *testing.T) {
 	for _, c := range []struct {
 		of     any
 		fields string

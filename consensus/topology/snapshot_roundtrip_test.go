@@ -83,7 +83,7 @@ func TestEmptiedListsSurviveASnapshot(t *testing.T) {
 }
 
 // Each stored omitzero struct that holds a list or map has a case in emptiedLists.
-func TestEveryListFieldHasAnEmptiedListCase(t *testing.T) {
+func TestEveryOmitzeroStructWithAListHasASnapshotRoundTripCase(t *testing.T) {
 	var holdsList func(reflect.Type) bool
 	holdsList = func(typ reflect.Type) bool {
 		if typ.Kind() != reflect.Struct {

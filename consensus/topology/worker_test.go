@@ -62,7 +62,7 @@ func TestWorkerCannotTakeATrustedHostsName(t *testing.T) {
 	}
 }
 
-func TestIngressRunsOnlyOnNamedWorkers(t *testing.T) {
+func TestIngressRunsOnAWorkerOnlyIfItsHostListNamesIt(t *testing.T) {
 	w := workerWorld(t)
 	web := appWithRoutes("web", intent.Route{Name: "web.example", TLS: intent.TLSOff})
 	for want, in := range map[string]*intent.Ingress{"h1": {}, "w1": {Hosts: []string{"w1"}}} {

@@ -82,7 +82,7 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 	}
 }
 
-func TestLateMirrorAndBackup(t *testing.T) {
+func TestOverviewExplainsAnOverdueBackupOrMirrorSync(t *testing.T) {
 	in, d := dataMesh()
 	o := Build(in, now)
 	if c := o.Apps[0].Copies[0]; o.Level != Well || c.Mirror != "on h2, 10 seconds ago" || c.Backup != "in nas, 2 hours ago" {

@@ -21,7 +21,7 @@ func event(ago time.Duration, host, kind, subject, data string) events.Event {
 	}
 }
 
-func TestEventHistoryLines(t *testing.T) {
+func TestEventHistoryIsSortedDeduplicatedAndFilteredByAppOrHost(t *testing.T) {
 	h := NewHistory()
 	moved := event(2*time.Second, "h1", "app.moved", "app/web/1", `{"from":"h2","to":"h3","reason":"h2 is lost"}`)
 	for _, e := range []events.Event{

@@ -41,7 +41,7 @@ func meshOf(text string, troubles int, apps ...string) overview.Overview {
 
 // On every screen and after any keys, the view fits, shows the selection, and has no control
 // characters of users. Nothing is changed without y.
-func TestTheViewAlwaysFits(t *testing.T) {
+func TestTopViewFitsEveryTerminalSizeAfterAnyKeys(t *testing.T) {
 	keys := rapid.SampledFrom(strings.Fields("up down pgup pgdown home end tab enter esc l w e r a ? n"))
 	texts := rapid.StringMatching("(a|界| |\n|\t|\x1b\\]0;x\a|\u009b|long-long-long-long-long){0,12}")
 	rapid.Check(t, func(t *rapid.T) {
@@ -146,7 +146,7 @@ func TestEachHealthProblemIsOnTheScreen(t *testing.T) {
 	})
 }
 
-func TestRowOfAnAppNamesItsRoles(t *testing.T) {
+func TestAppRowShowsWhichCopyIsPrimary(t *testing.T) {
 	o := meshOf("", 0, "db")
 	o.Apps[0].Roles = "primary: db/0"
 	if cells := rowsOf(&o, "")[0].cells; !slices.Contains(cells, "primary: db/0") {

@@ -180,7 +180,7 @@ func TestDashboardLimitsItsAPIRequestsWhenIdleAndInAnEventStorm(t *testing.T) {
 	})
 }
 
-func TestOverviewDuringOutages(t *testing.T) {
+func TestDashboardReportsAMissingLeaderOrAgentAndThenRecovers(t *testing.T) {
 	watching(t, 3, func(a *agent) {
 		a.change(func() { a.emit("app.restarted", "app/a0/0"); a.emit("leader.lost", "leader/h0"); a.noLeader = true })
 		text, _ := a.after(3 * time.Second)

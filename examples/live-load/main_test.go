@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestCountFollowsTheRequests(t *testing.T) {
+func TestCopyCountScalesWithTheRequestRate(t *testing.T) {
 	for rate, want := range map[float64]int{0: 1, 50: 1, 51: 2, 1e6: 10} {
 		view := intent.ViewData{Apps: map[string]intent.AppData{"web": {Requests: []intent.Sample{{Value: rate}}}}}
 		if out, err := intent.Eval(declare, view); err != nil || out.Apps[0].Copies() != want {

@@ -21,8 +21,8 @@ func TestEachTenantHasOneSite(t *testing.T) {
 	}
 }
 
-// TestAMissingListIsNotAnEmptyOne: the leader removes nothing for an output that lacks a value.
-func TestAMissingListIsNotAnEmptyOne(t *testing.T) {
+// TestMissingTenantListIsAnErrorAndNotAnEmptyList: the leader removes nothing for an output that lacks a value.
+func TestMissingTenantListIsAnErrorAndNotAnEmptyList(t *testing.T) {
 	out, err := intent.Eval(declare, intent.ViewData{})
 	if !errors.Is(err, intent.ErrMissing) || len(out.Senses) != 1 || len(out.Pins) != 1 {
 		t.Errorf("%+v, %v; want the sense, the package and a missing value", out, err)

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 
 func TestBuildBinary(t *testing.T)                                { rig.Binary(t) }
 func TestBuildImage(t *testing.T)                                 { images.Archive(t, "static") }
-func TestBuildPage(t *testing.T)                                  { readPage(t).built(t) }
+func TestBuildTheExampleProgramOfTheGoGuide(t *testing.T)         { readPage(t).built(t) }
 func TestBuildAnExternalGoModuleThatImportsGanglion(t *testing.T) { ownModule(t) }
 
 // TestGoGuideExampleWorks follows docs/go.md, and requests the URL that its program prints.
@@ -51,8 +51,8 @@ func TestClientWorksFromAUsersOwnGoModule(t *testing.T) {
 	t.Parallel()
 	h := startHost(t)
 	out := runOn(t, h, h.Dir, filepath.Join(ownModule(t), "user.test"), "-test.v", "-test.timeout=5m", "-image", images.Archive(t, "static"))
-	if !strings.Contains(out, "--- PASS: TestDeploy") {
-		t.Errorf("TestDeploy did not run:\n%s", out)
+	if !strings.Contains(out, "--- PASS: TestGoClientDeploysAnImageAndASignedPackage") {
+		t.Errorf("TestGoClientDeploysAnImageAndASignedPackage did not run:\n%s", out)
 	}
 }
 

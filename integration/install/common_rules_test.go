@@ -9,7 +9,7 @@ import (
 
 // Rules that operators run with monit, Salt, pm2 and scripts work as they would write them here. The services are only on
 // the second host, and the other two must stay silent.
-func TestCommonRules(t *testing.T) {
+func TestTypicalMonitSaltAndPM2RulesWorkAsReflexes(t *testing.T) {
 	if !*allSymptoms {
 		t.Skip("takes minutes: asked for by -symptoms")
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-var enduranceTrial = flag.Duration("endurance", 0, "run TestEndurance for so long")
+var enduranceTrial = flag.Duration("endurance", 0, "run TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites for so long")
 
 const (
 	// judgedRun is the shortest run with a verdict: packages pile up for an hour by design.
@@ -56,9 +56,9 @@ type endurance struct {
 	goroutines map[*host][]goroutineCounts
 }
 
-// TestEndurance takes one mesh through rounds of deploys and faults. What its hosts use must level
+// TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites takes one mesh through rounds of deploys and faults. What its hosts use must level
 // off, and no confirmed order may be lost. SIGINT or SIGTERM ends the run after the present step.
-func TestEndurance(t *testing.T) {
+func TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites(t *testing.T) {
 	if *enduranceTrial == 0 {
 		t.Skip("takes hours: make endurance runs it")
 	}

@@ -77,14 +77,14 @@ notify "ops" {
 
 var wardHost = nspawn.Options{Disk: "/var/lib", FileSystem: "ext4"}
 
-// One host takes no connections, and has the only copy of an app. TestPartialFaults has all faults.
+// One host takes no connections, and has the only copy of an app. TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies has all faults.
 func TestHalfBrokenHostIsHealed(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	openWard(t, "half").suffer(noInbound)
 }
 
 // Each fault meets a mesh of its own, alone and in pairs. GANGLION_TEST_SEED draws the pairs.
-func TestPartialFaults(t *testing.T) {
+func TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies(t *testing.T) {
 	if *partialPairs < 0 {
 		t.Skip("takes minutes: make partial runs it")
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-var ingressTrial = flag.Bool("ingress", false, "run TestShopBehindTheIngress")
+var ingressTrial = flag.Bool("ingress", false, "run TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures")
 
 const (
 	shopName     = "shop.main.internal"
@@ -46,10 +46,10 @@ def connect(*args, **options):\
 /^  count = 3/a route "` + shopName + `" { tls = "mesh" }`
 )
 
-// TestShopBehindTheIngress sends the shop requests over HTTPS, at its address and at each host.
+// TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures sends the shop requests over HTTPS, at its address and at each host.
 // Only connections to a host that goes down may fail, and no order is stored twice. The webhook gets
 // nothing until a release fails the visitors.
-func TestShopBehindTheIngress(t *testing.T) {
+func TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures(t *testing.T) {
 	if !*ingressTrial {
 		t.Skip("takes minutes: make ingress runs it")
 	}

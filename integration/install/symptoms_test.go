@@ -77,7 +77,7 @@ func TestReflexesHealThreeHosts(t *testing.T) {
 
 // Each rule of the library meets its condition on one host, on all three, a second time, and on a host
 // that is cut off. Several meshes share the rules, because a host allows 20 actions in ten minutes.
-func TestSymptoms(t *testing.T) {
+func TestEachLibraryRuleHandlesItsFaultOnRealHosts(t *testing.T) {
 	if !*allSymptoms {
 		t.Skip("takes minutes: asked for by -symptoms")
 	}

@@ -203,10 +203,10 @@ func (a agent) tries(app string) int {
 	return len(strings.Fields(out))
 }
 
-// TestJobsEndWithoutAgent: jobs end while the agent is down, and the restarted agent records
+// TestJobsThatEndWhileTheAgentIsDownAreRecordedOnce: jobs end while the agent is down, and the restarted agent records
 // each outcome once. A successful job does not run again. A failed job is retried as often as
 // its restart rule allows. No unit is left.
-func TestJobsEndWithoutAgent(t *testing.T) {
+func TestJobsThatEndWhileTheAgentIsDownAreRecordedOnce(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	a := startMesh(t)
 	ends := map[string]string{"good": "exit 0", "bad": "exit 3", "shot": "kill -SEGV $$"}

@@ -26,9 +26,9 @@ var daemons = flag.Bool("daemons", false, "run the slow daemons of the cookbook 
 
 const cookbook = "../../examples/cookbook"
 
-// TestCookbookIsComplete checks that each file of the cookbook is valid, and has a recipe and a row in the
+// TestEachCookbookFileIsValidAndHasATestCaseAndADocsRow checks that each file of the cookbook is valid, and has a recipe and a row in the
 // docs.
-func TestCookbookIsComplete(t *testing.T) {
+func TestEachCookbookFileIsValidAndHasATestCaseAndADocsRow(t *testing.T) {
 	files, _ := filepath.Glob(cookbook + "/*.hcl")
 	page, err := os.ReadFile("../../docs/cookbook.md")
 	if err != nil || len(files) != len(recipes) {

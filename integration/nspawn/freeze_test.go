@@ -61,10 +61,10 @@ func (a agent) back(app string, was int) {
 	})
 }
 
-// TestHardFreezeStopsRestartsBySystemdAndKeepers: during a freeze, PID 1 and keepers still restart copies. A hard freeze stops
+// TestHardFreezeStopsRestartsBySystemdAndOfSingletons: during a freeze, PID 1 and keepers still restart copies. A hard freeze stops
 // these restarts, even across an agent restart and a daemon-reload, and can be limited to one
 // app. A thaw restarts the copies that ended.
-func TestHardFreezeStopsRestartsBySystemdAndKeepers(t *testing.T) {
+func TestHardFreezeStopsRestartsBySystemdAndOfSingletons(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	a := startMesh(t)
 	const run = "  run {\n    command = [\"/bin/sleep\", \"86421\"]\n  }\n}\n"

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/imagelife"
 )
 
-// TestImages takes container images through their life with the systemd driver. Both agents have
+// TestImagesRunThroughTheirLifecycleWithTheSystemdDriver takes container images through their life with the systemd driver. Both agents have
 // the sandbox of the packaged unit. The copies move to the leader, which has the process driver.
-func TestImages(t *testing.T) {
+func TestImagesRunThroughTheirLifecycleWithTheSystemdDriver(t *testing.T) {
 	t.Parallel()
 	for _, names := range imagelife.Batches() {
 		t.Run(strings.Join(names, ","), func(t *testing.T) {

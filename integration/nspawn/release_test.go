@@ -33,7 +33,7 @@ app "app" {
   }
 }`
 
-func TestReleaseWaitsForItsMigration(t *testing.T) {
+func TestAppUpdateWaitsForItsMigrationJobToSucceed(t *testing.T) {
 	t.Parallel()
 	a := startMesh(t)
 	apply := func(version int, migration, afterTimeout string) error {

@@ -15,9 +15,9 @@ func TestBuildSandbox(t *testing.T) {
 	tiertest.Program(t, "workload/sandbox/testdata/guest")
 }
 
-// TestSandboxInThePackagedUnit runs tests of workload/sandbox in the agent's place. All of the
+// TestSandboxIsFullyEnforcedUnderThePackagedSystemdUnit runs tests of workload/sandbox in the agent's place. All of the
 // isolation must be enforced there.
-func TestSandboxInThePackagedUnit(t *testing.T) {
+func TestSandboxIsFullyEnforcedUnderThePackagedSystemdUnit(t *testing.T) {
 	h := Boot(t, Options{})
 	h.CopyIn(t, testBinary(t, "workload/sandbox"), "/opt/test", 0o755)
 	h.CopyIn(t, tiertest.Program(t, "workload/sandbox/testdata/guest"), "/opt/guest", 0o755)

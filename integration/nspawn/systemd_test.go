@@ -31,18 +31,18 @@ func TestSystemdDriverSuitePassesOnABootedHost(t *testing.T) {
 func TestCPUThrottleSuitePassesOnABootedHost(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	h := Boot(t, Options{Quotas: true})
-	runTests(t, h, "workload/systemd", "TestThrottleUnit", "-test.v", "-test.run=^TestThrottle")
+	runTests(t, h, "workload/systemd", "TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns", "-test.v", "-test.run=^TestThrottle")
 }
 
-// TestUnitSenseSuitePassesOnABootedHost runs the tests of the units sense on a host with systemd.
-func TestUnitSenseSuitePassesOnABootedHost(t *testing.T) {
+// TestSystemdUnitMonitoringTestsPassOnABootedHost runs the tests of the units sense on a host with systemd.
+func TestSystemdUnitMonitoringTestsPassOnABootedHost(t *testing.T) {
 	h := Boot(t, Options{})
 	h.CopyIn(t, "../../examples/reflexes/stuck-unit.hcl", "/opt/stuck-unit.hcl", 0o644) // beside the tests, which look for it there
 	runTests(t, h, "reflexes/senses", "TestUnits", "-test.v", "-test.run=^TestUnits")
 }
 
-// TestBuildGuests builds the programs and the images of the hosts that the other tests boot.
-func TestBuildGuests(t *testing.T) {
+// TestBuildProgramsAndImagesForNspawnHosts builds the programs and the images of the hosts that the other tests boot.
+func TestBuildProgramsAndImagesForNspawnHosts(t *testing.T) {
 	tiertest.Program(t, "cmd/ganglion")
 	testBinary(t, "workload/systemd")
 	testBinary(t, "reflexes/senses")

@@ -187,7 +187,7 @@ func (h *history) giveUp(host string) {
 	h.wait(30 * time.Second)
 }
 
-func TestEmptyStartIsNotSuggestedWhileAMirrorHostIsOff(t *testing.T) {
+func TestStartingWithoutDataIsNotSuggestedWhileAMirrorHostIsOff(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, _ := h.roles(copy)
 		h.giveUp(home)

@@ -44,7 +44,7 @@ func (h *history) awaitAway(copy, from string) {
 	})
 }
 
-func TestDataMovesToTheHostOfADeletedApp(t *testing.T) {
+func TestRecreatedAppCanMoveItsDataToTheHostItHadBeforeDeletion(t *testing.T) {
 	scripted(t, shape{kind: plain}, func(h *history, copy string) {
 		first, _, _ := h.roles(copy)
 		h.delete(h.shapes[0])
@@ -66,7 +66,7 @@ func TestEmptiedVolumeDoesNotBlockMirroringOfOthers(t *testing.T) {
 	})
 }
 
-func TestMirrorFromBeforeAMoveIsNotPreferred(t *testing.T) {
+func TestFailoverPrefersAMirrorSyncedAfterTheLastMove(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 2}, func(h *history, copy string) {
 		h.wait(3 * time.Minute)
 		home, holders, other := h.roles(copy)
@@ -83,7 +83,7 @@ func TestMirrorFromBeforeAMoveIsNotPreferred(t *testing.T) {
 	})
 }
 
-func TestOlderDiskOverwritesNoMirror(t *testing.T) {
+func TestHostWithARevertedDiskDoesNotOverwriteItsNewerMirror(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		h.saveDisks()
 		h.wait(3 * mirrorEvery)
@@ -130,7 +130,7 @@ func TestRebootTriggersAFinalMirrorSync(t *testing.T) {
 	})
 }
 
-func TestInterruptedRemoveLosesNothing(t *testing.T) {
+func TestInterruptedHostRemovalLosesNoData(t *testing.T) {
 	for _, patience := range []time.Duration{5 * time.Millisecond, 100 * time.Millisecond} {
 		scripted(t, shape{kind: plain}, func(h *history, copy string) {
 			home, _, _ := h.roles(copy)
@@ -241,7 +241,7 @@ func TestRestoreOfARenamedVolume(t *testing.T) {
 }
 
 // The home is cut off, so the newest backup is the other mesh's. Its data is older than its date.
-func TestRestoreOfARenamedVolumeFromAnotherMeshsBackupBegins(t *testing.T) {
+func TestRenamedVolumeCanStartRestoringFromAnotherMeshsBackup(t *testing.T) {
 	s := shape{kind: plain, mirrors: 1, backup: true, files: true, keepOne: true}
 	scripted(t, s, func(h *history, copy string) {
 		on := subject{shape: s, copy: copy}

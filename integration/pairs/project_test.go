@@ -23,7 +23,7 @@ const (
 	exitFailed = 1
 )
 
-func TestHistoriesOfProjects(t *testing.T) {
+func TestHistoriesOfRandomProjectOperationsAndFaultsKeepTheData(t *testing.T) {
 	eachSeed(t, 2, "", func(t *testing.T, rng *rand.Rand) {
 		inVirtualTime(t, rng, drawProjectShapes(rng), (*history).drawProject)
 	})

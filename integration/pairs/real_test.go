@@ -48,7 +48,7 @@ func TestRealAgentsKeepDataInvariantsUnderRandomOperations(t *testing.T) {
 	})
 }
 
-func TestBuildLedger(t *testing.T) { ledgerProgram(t) }
+func TestBuildTheLedgerProgramUsedByFaultTests(t *testing.T) { ledgerProgram(t) }
 
 func ledgerProgram(t *testing.T) string {
 	return tiertest.Program(t, "integration/pairs/ledger/program")

@@ -37,11 +37,11 @@ func TestMain(m *testing.M) {
 	rig.RemoveBinary()
 }
 
-func TestHistories(t *testing.T) {
+func TestHistoriesOfRandomOperationsAndFaultsLoseNoDataUnannounced(t *testing.T) {
 	eachSeed(t, 6, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawShapes(rng), (*history).draw) })
 }
 
-func TestHistoriesWithDamage(t *testing.T) {
+func TestHistoriesOfRandomOperationsSurviveDamagedMirrorsAndBackups(t *testing.T) {
 	eachSeed(t, 2, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawSavedShapes(rng), (*history).drawDamage) })
 }
 

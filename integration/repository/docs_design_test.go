@@ -11,8 +11,8 @@ import (
 // drawnFunction matches the last word of a line in a diagram: a package's directory, maybe a type, and a function.
 var drawnFunction = regexp.MustCompile(`(?m)  ([a-z/]+)\.([\w.]+)$`)
 
-// TestDocsDiagramsNameFunctions checks that each function in the diagrams of the design exists.
-func TestDocsDiagramsNameFunctions(t *testing.T) {
+// TestFunctionsNamedInDesignDiagramsExist checks that each function in the diagrams of the design exists.
+func TestFunctionsNamedInDesignDiagramsExist(t *testing.T) {
 	declared := map[string]bool{}
 	for dir, files := range sources(t) {
 		for _, file := range files {

@@ -11,7 +11,7 @@ import (
 
 // Each command and each helper process initialises all packages. A lazy expression saves that work, but an error in it
 // would show only at its first use.
-func TestPackageLevelExpressionsAreLazyAndValid(t *testing.T) {
+func TestPackageLevelRegexpsAreCompiledLazilyAndAreValid(t *testing.T) {
 	checked := 0
 	for dir, files := range sources(t) {
 		if strings.HasSuffix(dir, "test") || withinAny(dir, []string{"integration/", "examples/"}) {

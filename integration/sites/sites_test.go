@@ -23,7 +23,7 @@ var (
 	kib   = flag.Int("kib", 1024, "the size of a large transfer")
 )
 
-func TestTwoSites(t *testing.T) {
+func TestMeshAcrossTwoSitesOverAVPNSurvivesTheLossOfASite(t *testing.T) {
 	if !*trial {
 		t.Skip("takes minutes: make sites runs it")
 	}

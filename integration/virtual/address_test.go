@@ -99,7 +99,7 @@ func during(m *Mesh, do func()) (gap, moved time.Duration) {
 
 // A restart of an agent leaves the address in place. An orderly shutdown moves it within 2 s, also
 // that of the leader, and with requests that never end.
-func TestAddressMovesAtAShutdown(t *testing.T) {
+func TestFloatingIPMovesAtAHostShutdownButNotAtAnAgentRestart(t *testing.T) {
 	eachClaimant(t, 3, 4, func(t *testing.T, m *Mesh, holder *Host, seed uint64) {
 		for restarted := false; !restarted || (m.Leader() == holder) != (seed%2 == 0); {
 			h := m.Leader()
@@ -119,7 +119,7 @@ func TestAddressMovesAtAShutdown(t *testing.T) {
 }
 
 // An agent that is stopped before its host shuts down gives the address back, and leaves its singleton.
-func TestAddressMovesWhenItsAgentIsStopped(t *testing.T) {
+func TestFloatingAddressMovesToAnotherHostWhenTheAgentStops(t *testing.T) {
 	eachClaimant(t, 3, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {
 		db := singleton("db")
 		db.Place.Host = holder.Name
@@ -159,7 +159,7 @@ func TestFloatingAddressIsNotMovedToAHostThatHasJustShutDown(t *testing.T) {
 
 // After a power cut or a shutdown of all hosts, the address is back within 15 s of the last boot.
 // Hosts that boot far apart shut the failure gate.
-func TestAddressIsBackAfterABoot(t *testing.T) {
+func TestFloatingIPReturnsSoonAfterAllHostsReboot(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, hosts := range []int{1, 3, 5} {
 		eachClaimant(t, hosts, min(hosts+1, 4), func(t *testing.T, m *Mesh, _ *Host, seed uint64) {

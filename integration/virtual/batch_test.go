@@ -44,7 +44,7 @@ func stopTogether(t *testing.T, m *Mesh, first, second string) (uint64, uint64) 
 	return a.Response.Revision, b.Response.Revision
 }
 
-func TestBatchIsOneLogEntry(t *testing.T) {
+func TestStopsOfTwoAppsInOneBatchAreOneRaftLogEntry(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("db", 1), App("web", 1))
@@ -55,7 +55,7 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 }
 
 // An agent repeats a request when the leader changes before it has answered.
-func TestRepeatedBatchGetsItsFirstAnswer(t *testing.T) {
+func TestRetriedBatchRequestGetsTheOriginalResponse(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("db", 1), App("web", 1))
@@ -74,7 +74,7 @@ func TestRepeatedBatchGetsItsFirstAnswer(t *testing.T) {
 }
 
 // The voters can go back to release 0.5 as long as the mesh stays at its level.
-func TestBatchDoesNotRaiseTheMeshLevel(t *testing.T) {
+func TestBatchedCommandsDoNotRaiseTheFeatureLevelOfAnOlderMesh(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
 		h := m.Hosts[0]
 		h.called, m.cfg.Program = "solo", anyProgram

@@ -25,7 +25,7 @@ func cut(a, b string, from, to time.Duration) Trouble {
 }
 
 // The checkers must find the violations in histories that are known to be bad.
-func TestCheckersDetectKnownViolations(t *testing.T) {
+func TestInvariantCheckersDetectViolationsInKnownBadHistories(t *testing.T) {
 	want := []Want{{"web", 1, 0}}
 	cases := []struct {
 		name    string

@@ -71,10 +71,10 @@ func indexOf(m *Mesh, h *Host) int {
 	return -1
 }
 
-// TestOriginalComesBackAfterItsClone: the clone starts while the original is off, so the mesh
+// TestHostAndItsCloneNeverWorkUnderOneIdentityAtOnce: the clone starts while the original is off, so the mesh
 // accepts it as the host. Only one of them works at any time. Each gets an identity through
 // the command that the error names.
-func TestOriginalComesBackAfterItsClone(t *testing.T) {
+func TestHostAndItsCloneNeverWorkUnderOneIdentityAtOnce(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("web", 4))
@@ -113,9 +113,9 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	})
 }
 
-// TestCloneContinuesIfTheOriginalHostJoinsElsewhereLater: gossip refuses neither machine, because each
+// TestClonedHostStaysIfTheOriginalRejoinsLaterAcrossAPartition: gossip refuses neither machine, because each
 // meets only hosts that know the name at its own address. The clone was first, and continues.
-func TestCloneContinuesIfTheOriginalHostJoinsElsewhereLater(t *testing.T) {
+func TestClonedHostStaysIfTheOriginalRejoinsLaterAcrossAPartition(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Hosts[3].voter = "never" // or each side of the cut would have a quorum, and either machine could win
 		m.Form()

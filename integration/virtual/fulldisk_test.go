@@ -19,9 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestLeaderWithAFullDisk proves the promise about a leader's full disk (L9). The file systems
+// TestLeaderWithAFullDiskHandsOverAndNoCopyStops proves the promise about a leader's full disk (L9). The file systems
 // are real and really full, and time is virtual. No copy stops in any case: Run checks that.
-func TestLeaderWithAFullDisk(t *testing.T) {
+func TestLeaderWithAFullDiskHandsOverAndNoCopyStops(t *testing.T) {
 	tiertest.Slow(t, "mounts and fills file systems")
 	t.Run("others have room", func(t *testing.T) {
 		onSmallDisks(t, 3, func(t *testing.T, m *Mesh) {

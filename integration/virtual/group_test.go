@@ -121,7 +121,7 @@ func TestGroupMovesAndDrainsWithItsData(t *testing.T) {
 }
 
 // The mirrors of a group are on one host, and the whole group starts from them there.
-func TestGroupStartsFromItsMirrors(t *testing.T) {
+func TestColocatedAppsRecoverTogetherFromMirrorsOnOneHost(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, lenders := range []int{0, 2} {
 		Run(t, Config{Hosts: 4, Seed: 2}, func(t *testing.T, m *Mesh) {

@@ -54,7 +54,7 @@ func (m *Mesh) takeTurns() (order []string) {
 
 var mayRun = intent.Host{Name: intent.AllHosts, AllowRun: new(true)}
 
-func TestHostBlocksRollOutWhileCopiesRunOn(t *testing.T) {
+func TestHostSettingsRollOutWithoutRestartingCopies(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, n := range []int{1, 2, 4} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -102,7 +102,7 @@ func TestHostSettingsRolloutWaitsForAnAgentThatDoesNotRestart(t *testing.T) {
 	})
 }
 
-func TestWorkerDoesNotBlockHostSettingsOfOthers(t *testing.T) {
+func TestStuckWorkerDoesNotBlockSettingsRolloutToOtherHosts(t *testing.T) {
 	Run(t, Config{Hosts: 2, HostBlocks: 2, Workers: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.declareHosts(intent.Host{Name: "h2", AllowRun: new(true)})

@@ -175,7 +175,7 @@ func TestMeshRecoversAfterAllCertificatesExpire(t *testing.T) {
 
 // All hosts start with ended certificates, and one voter has a wrong clock. Of two hosts it is the only
 // voter, and signs by that clock for a minute.
-func TestWrongClocksCutNobodyOff(t *testing.T) {
+func TestMeshWithExpiredCertificatesRecoversDespiteAWrongVoterClock(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, c := range []struct {
 		hosts int
@@ -300,7 +300,7 @@ func (m *Mesh) gossipAdmits(key []byte) bool {
 
 // Two hosts return after the others have forgotten them, and the seeds of their join are gone. With the
 // old key they meet only each other.
-func TestHostsThatReturnTogetherFindTheMesh(t *testing.T) {
+func TestHostsReturningTogetherAfterAGossipKeyRotationRejoin(t *testing.T) {
 	Run(t, Config{Hosts: 5, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		Sleep(2 * time.Second)

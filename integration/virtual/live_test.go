@@ -218,7 +218,7 @@ func TestIrrelevantChangesDoNotRerunALiveProgram(t *testing.T) {
 	})
 }
 
-func TestMissingMetricKeepsTheLastOutput(t *testing.T) {
+func TestAutoscaledAppKeepsItsCountWhileItsMetricIsMissing(t *testing.T) {
 	var q queue
 	Run(t, Config{Hosts: 1, Seed: 1, Live: queueApps, RunProgram: inProcess(followQueue), Sample: q.sample}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -234,8 +234,8 @@ func TestMissingMetricKeepsTheLastOutput(t *testing.T) {
 	})
 }
 
-// TestFailedScrapeLowersNoCount: the program falls back to one copy while its app is too busy for a scrape.
-func TestFailedScrapeLowersNoCount(t *testing.T) {
+// TestAutoscalingDoesNotScaleDownWhileAMetricsScrapeFails: the program falls back to one copy while its app is too busy for a scrape.
+func TestAutoscalingDoesNotScaleDownWhileAMetricsScrapeFails(t *testing.T) {
 	var q queue
 	sample := func(host string, req api.SampleRequest) api.Samples {
 		s := q.sample(host, req)
@@ -290,8 +290,8 @@ func TestNewLeaderWaitsForMetricsBeforeScaling(t *testing.T) {
 	})
 }
 
-// TestAppOnAnUnreportedHostIsAssumedToHaveData: the leader dies with the only copy of an app that the program then drops.
-func TestAppOnAnUnreportedHostIsAssumedToHaveData(t *testing.T) {
+// TestLiveProgramCannotDropAnAppWhoseLostHostMayHaveData: the leader dies with the only copy of an app that the program then drops.
+func TestLiveProgramCannotDropAnAppWhoseLostHostMayHaveData(t *testing.T) {
 	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {
 		for _, h := range now.Hosts() {
 			a := App("on-"+h.Name, 1)
@@ -310,7 +310,7 @@ func TestAppOnAnUnreportedHostIsAssumedToHaveData(t *testing.T) {
 	})
 }
 
-func TestNondeterministicOutputIsBlocked(t *testing.T) {
+func TestOutputOfANondeterministicLiveProgramIsNotApplied(t *testing.T) {
 	var runs atomic.Int64
 	program := inProcess(func(_ string, m *intent.Mesh, _ intent.View) { m.App(App("worker", int(runs.Add(1)))) })
 	Run(t, Config{Hosts: 1, Seed: 1, RunProgram: program}, func(t *testing.T, m *Mesh) {

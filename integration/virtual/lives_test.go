@@ -28,8 +28,8 @@ func TestMeshSurvivesRandomMachineEvents(t *testing.T) {
 	})
 }
 
-// TestMeshSurvivesEachMachineEvent has the events that the few random lives of one run may miss.
-func TestMeshSurvivesEachMachineEvent(t *testing.T) {
+// TestMeshSurvivesHostRenamesNewSubnetsAndRemovals has the events that the few random lives of one run may miss.
+func TestMeshSurvivesHostRenamesNewSubnetsAndRemovals(t *testing.T) {
 	tiertest.Slow(t, movesVoter)
 	first := func(event func(*site, *Host)) func(*site) { return func(s *site) { event(s, s.Hosts[0]) } }
 	second := func(event func(*site, *Host)) func(*site) { return func(s *site) { event(s, s.Hosts[1]) } }

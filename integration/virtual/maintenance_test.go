@@ -247,7 +247,7 @@ func TestCancelledRebootIsNotCarriedOutLater(t *testing.T) {
 	})
 }
 
-func TestRebootNeedsConsent(t *testing.T) {
+func TestRebootIsRefusedUnlessHostsSetAllowReboot(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		err := m.Hosts[1].Post(t.Context(), "/v1/maintenance", nil, rebootAll, nil)
@@ -261,7 +261,7 @@ func TestRebootNeedsConsent(t *testing.T) {
 	})
 }
 
-func TestUpgradeStepTouchesNoCopy(t *testing.T) {
+func TestUpgradingTheAgentsRestartsNoCopy(t *testing.T) {
 	runMaintained(t, 3, func(t *testing.T, m *maintained) {
 		m.Apply(App("web", 3))
 		m.AwaitReady(time.Minute, "web", 3)

@@ -128,7 +128,7 @@ func TestCopiesOfALostHostRunElsewhere(t *testing.T) {
 	moved.hold(t, "copies of a lost host ready elsewhere", 15*time.Second)
 }
 
-func TestMinorityKeepsItsCopies(t *testing.T) {
+func TestCopiesKeepRunningInTheMinorityOfAPartition(t *testing.T) {
 	var healed figures
 	seeds(t, 4, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {
@@ -201,7 +201,7 @@ func TestNoCopyMovesWhenThreeOfFiveAgentsDie(t *testing.T) {
 	})
 }
 
-func TestCopiesOutliveTheirAgents(t *testing.T) {
+func TestCopiesKeepRunningWhileTheirAgentsRestart(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()

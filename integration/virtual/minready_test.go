@@ -151,7 +151,7 @@ func TestPrimaryIsUpdatedLast(t *testing.T) {
 	})
 }
 
-func TestNewSecretKeepsMinReady(t *testing.T) {
+func TestSecretChangeKeepsTheMinimumNumberOfCopiesReady(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.setSecret("old")

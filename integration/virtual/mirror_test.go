@@ -176,7 +176,7 @@ func TestSingletonFailsOverToItsMirror(t *testing.T) {
 
 // A lost holder is replaced, a move to the holder takes the last writes, and the mirror outlives
 // both an emptied volume and the removal of its home.
-func TestMirrorFollowsItsCopy(t *testing.T) {
+func TestMirrorSurvivesHostLossesAMoveAndAnEmptiedVolume(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 3}, func(t *testing.T, m *Mesh) {
 		d := withMirror(t, m, App("db", 1), "")

@@ -129,7 +129,7 @@ func awaitWorkerOn(m *Mesh, host string) {
 	}
 }
 
-func TestCopyReturnsIfItsStartFailsAfterAMove(t *testing.T) {
+func TestCopyReturnsToItsOldHostIfItFailsToStartAfterAMove(t *testing.T) {
 	for name, apps := range movingApps() {
 		t.Run(name, func(t *testing.T) {
 			Run(t, Config{Hosts: 3, Surge: 1}, func(_ *testing.T, m *Mesh) {
@@ -200,7 +200,7 @@ func TestMirrorHostThatCannotRunTheAppIsAWarning(t *testing.T) {
 	})
 }
 
-func TestHaltedAppShowsItsCurrentFailure(t *testing.T) {
+func TestStatusOfAHaltedRolloutShowsTheLatestFailure(t *testing.T) {
 	Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		id := workload.CopyID{App: "worker"}
@@ -222,7 +222,7 @@ func TestHaltedAppShowsItsCurrentFailure(t *testing.T) {
 	})
 }
 
-func TestFailedMoveDoesNotHappenLater(t *testing.T) {
+func TestFailedMoveOfACopyIsNotRetriedLater(t *testing.T) {
 	Run(t, Config{Hosts: 3, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("worker", 2))

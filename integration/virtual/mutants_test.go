@@ -42,7 +42,7 @@ var leaderBugs = []mutanttest.Bug{
 	{Name: "runs overlap", File: "consensus/planner/job.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
 }
 
-func TestSeededBugsMatchTheSource(t *testing.T) {
+func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
 	mutanttest.Fit(t, "../..", slices.Concat(seededBugs, dataBugs, leaderBugs))
 }
 
@@ -52,10 +52,10 @@ func TestSeededBugsAreCaught(t *testing.T) {
 	}
 	mutanttest.Caught(t, "../..", seededBugs,
 		"TestFreezeInterruptsARunningAction",
-		"TestRestartOfAnAppLeavesTheLastReadyCopy",
+		"TestRuleThatRestartsAnAppSparesItsLastReadyCopy",
 		"TestRuleRestartsRespectTheDisruptionBudget",
 		"TestRestartsOnOneHostRespectTheDisruptionBudget",
-		"TestReflexesMakeWayForARollout",
+		"TestRulesTakeNoCopyDownWhileARolloutHasOneDown",
 	)
 	mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataMoveSurvivesHostFaults")
 	mutanttest.Caught(t, "../..", leaderBugs, "TestNoCopyMovesWhileTooManyHostsLookDead",

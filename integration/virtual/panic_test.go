@@ -55,10 +55,10 @@ func awaitNote(m *Mesh, part string) {
 	})
 }
 
-// TestPoisonedAppCrashesNoAgent proves no repeated crash (S14) for the parts that work on the state
+// TestAppThatTriggersAPanicCrashesNoAgent proves no repeated crash (S14) for the parts that work on the state
 // and on assignments. One part panics on an app, on every host and after every restart. The agents
 // live and say so, no copy of another app stops, and deleting the app fixes the mesh.
-func TestPoisonedAppCrashesNoAgent(t *testing.T) {
+func TestAppThatTriggersAPanicCrashesNoAgent(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, part := range []string{"planner", "names table", "assignments", "rules of reflexes"} {
 		t.Run(part, func(t *testing.T) {

@@ -302,7 +302,7 @@ func TestSickHostCordonsItselfAndReturns(t *testing.T) {
 	}
 }
 
-func TestCordonsAreBounded(t *testing.T) {
+func TestSettingFreezeOrSecondSickHostDisablesSelfCordoning(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for name, bound := range map[string]func(m *Mesh){
 		"by the setting": func(m *Mesh) { m.must("set", m.Set(m.t.Context(), api.MeshSettings{SelfCordon: "off"})) },

@@ -331,7 +331,7 @@ func TestQuorumRecoveryIsRefusedIfUnneededOrUnsafe(t *testing.T) {
 
 // The data of an app that the survivor's log lacks is left only in a mirror. The app starts from it
 // once it is applied again.
-func TestQuorumRecoveryKeepsTheMirrorOfAnUnknownApp(t *testing.T) {
+func TestQuorumRecoveryKeepsMirroredDataOfAnAppMissingFromTheRaftLog(t *testing.T) {
 	Run(t, Config{Hosts: 4, Settle: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Hosts[3].voter = "never"
 		m.Form()

@@ -132,9 +132,9 @@ func withinBudget(t *testing.T, list []act, hosts int) {
 	}
 }
 
-// TestEvictionByARuleIsOneMoveAndSpendsABudgetToken: an eviction is one ordinary move and spends a token. A rule can also drain its
+// TestRuleEvictionMovesACopyOnceAndCountsAgainstTheActionBudget: an eviction is one ordinary move and spends a token. A rule can also drain its
 // host.
-func TestEvictionByARuleIsOneMoveAndSpendsABudgetToken(t *testing.T) {
+func TestRuleEvictionMovesACopyOnceAndCountsAgainstTheActionBudget(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

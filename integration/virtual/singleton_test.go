@@ -194,7 +194,7 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 
 // An agent stops in order at any moment between two renewals, as in an upgrade or for its host blocks. In a mesh of one
 // or two hosts it may be the only voter, without which no lease is renewed.
-func TestSingletonIsKeptOverOrderlyRestarts(t *testing.T) {
+func TestSingletonKeepsRunningThroughGracefulAgentRestarts(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for name, c := range map[string]struct {
 		hosts  int
@@ -233,7 +233,7 @@ func TestSingletonIsKeptOverOrderlyRestarts(t *testing.T) {
 
 // A host that shuts down gives its lease back once the copy has ended, so nobody waits for the
 // lease. The copy ignores its stop signal, and the host leads in every second run.
-func TestShutdownGivesTheLeaseBack(t *testing.T) {
+func TestHostShutdownReleasesTheLeaseOfItsSingleton(t *testing.T) {
 	const grace = 4 * time.Second
 	seeds(t, 4, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {

@@ -124,7 +124,7 @@ func TestErrorRateFailsARolloutAcrossAnElection(t *testing.T) {
 	}
 }
 
-func TestALiveProgramFollowsTheRequests(t *testing.T) {
+func TestLiveProgramScalesAnAppByItsRequestRate(t *testing.T) {
 	declare := func(_ string, m *intent.Mesh, now intent.View) {
 		count := 1
 		if requests := now.App("web").Requests(); requests.Known() {

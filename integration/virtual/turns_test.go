@@ -107,9 +107,9 @@ func TestRestartsOnOneHostRespectTheDisruptionBudget(t *testing.T) {
 	}
 }
 
-// TestReflexesMakeWayForARollout: while a rollout has a copy down, no reflex on any host takes
+// TestRulesTakeNoCopyDownWhileARolloutHasOneDown: while a rollout has a copy down, no reflex on any host takes
 // down another.
-func TestReflexesMakeWayForARollout(t *testing.T) {
+func TestRulesTakeNoCopyDownWhileARolloutHasOneDown(t *testing.T) {
 	Run(t, Config{Hosts: 5, Seed: 7, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.AwaitVoters(60*time.Second, 3)
@@ -151,10 +151,10 @@ func starts(m *Mesh) map[int]int {
 	return out
 }
 
-// TestRestartOfAnAppLeavesTheLastReadyCopy: copies that are not ready restart first, and no
+// TestRuleThatRestartsAnAppSparesItsLastReadyCopy: copies that are not ready restart first, and no
 // ready copy is taken down while another is missing. No reflex restarts a copy during its
 // first deploy.
-func TestRestartOfAnAppLeavesTheLastReadyCopy(t *testing.T) {
+func TestRuleThatRestartsAnAppSparesItsLastReadyCopy(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		web, no := restartsAll(2, "app.ready_ratio < 0.9"), false

@@ -87,7 +87,7 @@ func (u *update) awaitWithdrawal() Span {
 }
 
 // Four new copies start for half a second each, and are ready for healthy_for. Nothing else takes time.
-func TestUpdateWaitsOnlyForNewCopies(t *testing.T) {
+func TestRollingUpdateTakesOnlyAsLongAsNewCopiesNeedToBeHealthy(t *testing.T) {
 	runUpdate(t, func(t *testing.T, u *update) {
 		for u.m.History().Now < u.begun+22400*time.Millisecond {
 			var list []api.Endpoint
@@ -111,7 +111,7 @@ func TestUpdateWaitsOnlyForNewCopies(t *testing.T) {
 	})
 }
 
-func TestVersionThatDiesJustBeforeHealthyForStopsNoCopy(t *testing.T) {
+func TestOldCopiesKeepRunningIfTheNewOneDiesJustBeforeItCountsAsHealthy(t *testing.T) {
 	runUpdate(t, func(t *testing.T, u *update) {
 		surge := u.awaitWithdrawal()
 		Sleep(surge.From + 5400*time.Millisecond - u.m.History().Now)

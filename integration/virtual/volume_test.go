@@ -160,7 +160,7 @@ func (c *counter) writeUntilOn(t *testing.T, h *Host) {
 	})
 }
 
-func TestOlderDataDirIsReported(t *testing.T) {
+func TestDataDirRestoredFromAnOldBackupWarnsOfLostWrites(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		c, home := startDatabase(t, m)
 		backup := filepath.Join(home.dir, "backup")

@@ -99,8 +99,8 @@ func TestWorkerLifecycle(t *testing.T) {
 	})
 }
 
-// TestDataAndReflexesOnWorkers moves data between two workers, and has a reflex evict a copy from one.
-func TestDataAndReflexesOnWorkers(t *testing.T) {
+// TestVolumeMovesAndRuleEvictionsWorkOnWorkerHosts moves data between two workers, and has a reflex evict a copy from one.
+func TestVolumeMovesAndRuleEvictionsWorkOnWorkerHosts(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{Hosts: 3, Workers: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		db := App("db", 1)

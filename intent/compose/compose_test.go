@@ -229,7 +229,7 @@ func TestConversionWarningsHidePasswords(t *testing.T) {
 	}
 }
 
-func TestRefusalNamesEveryCause(t *testing.T) {
+func TestRefusedComposeFileListsEveryUnsupportedSetting(t *testing.T) {
 	const src = `services:
   a:
     image: x

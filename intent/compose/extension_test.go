@@ -43,7 +43,7 @@ func protectionOf(r Result) string {
 
 type places = map[string]string
 
-func TestExtensionDeclaresWhatHCLDoes(t *testing.T) {
+func TestComposeExtensionYieldsTheSameDeclarationsAsHCL(t *testing.T) {
 	got := must(t, shopWith(places{
 		"project": `{place: {require: "zone == 'a'", with: db}, update: {parallel: 2, deadline: 9m},
   backup_target: {disk: {repository: 's3:https://s3.example.com/b', password: restic, env: [AWS_ACCESS_KEY_ID=me], append_only: yes, mesh: }},
@@ -112,7 +112,7 @@ func TestLaterFileTurnsABackupOffAndOn(t *testing.T) {
 	}
 }
 
-func TestFileWithoutMirrorOrBackupKeepsTheDeployedOnes(t *testing.T) {
+func TestComposeFileThatOmitsMirrorAndBackupKeepsTheDeployedSettings(t *testing.T) {
 	first := must(t, shopWith(places{"logs": "{backup: nas, mirror: {every: 5m}}", "db": "{place: {holders: h2}}"}), Options{Direct: true})
 	o := Options{Direct: true, Apps: deployed("shop", first)}
 	again := must(t, shopWith(nil), o)

@@ -174,7 +174,7 @@ secrets: {tls: {external: true}}
 `
 }
 
-func TestConversionOfEachKey(t *testing.T) { testKeys(t, cases, Options{}) }
+func TestEachComposeKeyIsConvertedAsExpected(t *testing.T) { testKeys(t, cases, Options{}) }
 
 func TestLegacyConversionOfEachComposeKey(t *testing.T) {
 	testKeys(t, hostNetworkCases, Options{Earlier: true})

@@ -74,7 +74,7 @@ func TestVolumesKeepTheirDataWhenTheComposeFileIsEdited(t *testing.T) {
 	}
 }
 
-func TestBindMountDataNeedsAChoiceOnlyAtTheFirstApply(t *testing.T) {
+func TestOnlyTheFirstApplyAsksWhetherToCopyBindMountData(t *testing.T) {
 	src := volumeProject(`a: ["./pg:/a:ro"]}, b: ["./pg:/b"]}`)
 	if _, err := convert(t, src, Options{Direct: true}); !strings.Contains(fmt.Sprint(err), "--accept ./pg") {
 		t.Errorf("without a choice: %v", err)

@@ -74,7 +74,7 @@ func TestNextDueTimeOfASchedule(t *testing.T) {
 	}
 }
 
-func TestWithDebianDayMatching(t *testing.T) {
+func TestCronSchedulesAreRewrittenToMatchDaysAsDebianCronDoes(t *testing.T) {
 	for s, want := range map[string]string{
 		"0 0 */2 * MON": "0 0 */2 * &MON", "TZ=UTC 0 0 1-7 * */7": "TZ=UTC 0 0 1-7 * &*/7",
 		"0 0 */2 * &MON": "", "0 0 */2 * *": "", "0 0 ? * */2": "", "0 0 1 * MON": "", "@daily": "",

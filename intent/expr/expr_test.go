@@ -78,9 +78,9 @@ func TestPlacementErrorsIncludeThePosition(t *testing.T) {
 	}
 }
 
-// TestCostIsBounded doubles a label until the text would be huge. An expression is refused
+// TestExpressionsThatAreExpensiveToEvaluateAreRefused doubles a label until the text would be huge. An expression is refused
 // unless it is provably cheap, and accepted expressions terminate.
-func TestCostIsBounded(t *testing.T) {
+func TestExpressionsThatAreExpensiveToEvaluateAreRefused(t *testing.T) {
 	sum := "(" + strings.TrimSuffix(strings.Repeat("zone+", 45), "+") + ")"
 	if p, err := CompilePlacement(sum + ".matches('(a|b|c)*d(e|f)*" + strings.Repeat("(x|y)*", 40) + "')"); err == nil {
 		_, err = p.Matches(map[string]string{"zone": strings.Repeat("a", maxLabel)})

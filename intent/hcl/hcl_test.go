@@ -206,9 +206,9 @@ func checkMessage(t *testing.T, err error) {
 	}
 }
 
-// TestMechanicallyBrokenFilesAreReported damages each line in ways that nobody has thought about:
+// TestHCLWithAnyLineCorruptedParsesOrGivesAWellFormedError damages each line in ways that nobody has thought about:
 // either the file is still valid, or the error is well formed.
-func TestMechanicallyBrokenFilesAreReported(t *testing.T) {
+func TestHCLWithAnyLineCorruptedParsesOrGivesAWellFormedError(t *testing.T) {
 	lines := strings.SplitAfter(example(t), "\n")
 	damage := map[string]func(s string) string{
 		"gone":      func(string) string { return "" },

@@ -29,9 +29,9 @@ var blockPages = map[string]string{
 	"dns_hook": "certificates", "notify": "notify", "host": "hosts",
 }
 
-// TestReferenceIsGenerated describes each field by its type and its comment in package intent. The comment
+// TestReferencePageMatchesTheCode describes each field by its type and its comment in package intent. The comment
 // must name the default that Normalize fills in.
-func TestReferenceIsGenerated(t *testing.T) {
+func TestReferencePageMatchesTheCode(t *testing.T) {
 	var in intent.Intents
 	addBlocks(reflect.ValueOf(&in).Elem())
 	in.Apps[0].Checks[0].Type = intent.CheckHTTP // has all defaults

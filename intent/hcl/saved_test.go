@@ -76,7 +76,7 @@ func TestEmptyScheduleIsRefused(t *testing.T) {
 	refused(t, "app \"a\" {\n schedule = \"\"\n run { command = [\"/a\"] }\n}", "2:13: schedule is empty")
 }
 
-func TestTextAfterHeredocIsNamed(t *testing.T) {
+func TestTextAfterAHeredocMarkerGetsAClearError(t *testing.T) {
 	refused(t, strings.Replace(heredoc, "<<EOT", "<<EOT # script", 1), "3:28: a heredoc begins with <<NAME at the very end of a line")
 }
 

@@ -33,7 +33,7 @@ app "web" {
 }
 `
 
-func TestVariablesAcrossFiles(t *testing.T) {
+func TestVariablesApplyToAllFilesOfADirectory(t *testing.T) {
 	dir := t.TempDir()
 	db := "app \"db\" {\n name = \"db-${var.env}\"\n run { command = [\"db\"] }\n port \"pg\" { static = 5432 }\n}"
 	for name, text := range map[string]string{"a.hcl": stagedApps, "b.hcl": db, "z.hcl": declaredVariables} {

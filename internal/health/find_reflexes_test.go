@@ -33,7 +33,7 @@ func TestRuleFailuresOnManyHostsAreReportedOnce(t *testing.T) {
 	expect(t, outline(in)+"; "+keys(in, Critical), "warning reflex-warning; ")
 }
 
-func TestRuleThatSomeHostsCannotRunIsNotReported(t *testing.T) {
+func TestUnrunnableRuleIsReportedOnlyIfNoHostCanRunItOrItIsInAnApp(t *testing.T) {
 	in := healthtest.Well()
 	unable := api.ReflexTrouble{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"}
 	for i, want := range []string{"", "", "warning reflex-unable"} {
@@ -47,7 +47,7 @@ func TestRuleThatSomeHostsCannotRunIsNotReported(t *testing.T) {
 	expect(t, outline(in), "warning reflex-unable")
 }
 
-func TestReflexesOfOneHostNeedNoLeader(t *testing.T) {
+func TestRuleThatGaveUpIsReportedFromOneHostsStatusAlone(t *testing.T) {
 	own := api.Host{Name: "h1", Reflexes: []api.ReflexTrouble{
 		{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"},
 		{Reflex: "leak", State: reflexes.TroubleGaveUp, Why: "restart() brought no improvement"},

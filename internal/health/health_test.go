@@ -101,7 +101,7 @@ func TestMutuallyDependentAppsStillReportAProblem(t *testing.T) {
 	expect(t, outline(in), "critical app-down, critical app-down")
 }
 
-func TestProblemIsOnlyAWarningAtFirst(t *testing.T) {
+func TestFailingRequestsAreAWarningAndCriticalAfterAMinute(t *testing.T) {
 	in := healthtest.Well()
 	web := &in.Apps[0]
 	web.Failing = &topology.Failing{Version: "v1", Seconds: 59}
@@ -113,14 +113,14 @@ func TestProblemIsOnlyAWarningAtFirst(t *testing.T) {
 	expect(t, outline(in), "warning requests-fail")
 }
 
-func TestWarningsOfOtherReleasesGetAGenericKind(t *testing.T) {
+func TestHostWarningsOfUnknownKindAreReportedAsHostFault(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[0].Note = "of an earlier one"
 	in.Hosts[1].Notes = []api.Note{{Kind: "of-a-later-one", Text: "a"}, {Kind: AppDown, Text: "b"}}
 	expect(t, outline(in), "warning host-fault\nwarning host-fault\nwarning host-fault")
 }
 
-func TestUnboundPortIsCriticalOnlyIfItFailsOnEveryHost(t *testing.T) {
+func TestFailureToBindAPortIsCriticalOnlyIfAllHostsHaveIt(t *testing.T) {
 	in := healthtest.Well()
 	for i, want := range []string{"warning host-port", "warning host-port", "critical port-unbound"} {
 		in.Hosts[i].Notes = []api.Note{{Kind: HostPort, App: "web", Text: "it is taken"}}
@@ -128,7 +128,7 @@ func TestUnboundPortIsCriticalOnlyIfItFailsOnEveryHost(t *testing.T) {
 	}
 }
 
-func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
+func TestAppBlockedByAJobSuggestsRunningWhyOnThatJob(t *testing.T) {
 	st := topology.AppStatus{
 		App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate",
 		Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}},

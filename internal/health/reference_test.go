@@ -13,7 +13,7 @@ import (
 
 var update = flag.Bool("update", false, "write the table of docs/troubles.md")
 
-func TestReferenceIsGenerated(t *testing.T) {
+func TestReferencePageMatchesTheCode(t *testing.T) {
 	const file, head = "../../docs/troubles.md", "| kind | level | text | remedy |\n---|---|---|---|\n"
 	table := head
 	for _, row := range Table {

@@ -46,7 +46,7 @@ func TestVerifyCommandIsSkippedIfItNeedsOtherAppsOrMissingFiles(t *testing.T) {
 	}
 }
 
-func TestFileOnlyVerifyHasNoHostPrivileges(t *testing.T) {
+func TestBackupCheckOfFilesRunsWithoutHostPrivilegesOrMounts(t *testing.T) {
 	app := intent.App{
 		Run:     intent.Run{Image: "db", Privileged: true, PID: intent.PIDHost, Devices: []string{"/dev/fuse"}, Capabilities: []string{"SYS_ADMIN", "CHOWN"}},
 		Mounts:  map[string]intent.Mount{"/sockets": {Host: "/run"}},

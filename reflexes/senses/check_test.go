@@ -77,7 +77,7 @@ func TestHTTPThatNeverAnswersEndsInTime(t *testing.T) {
 	}
 }
 
-func TestHTTPEndlessBodyAndHugeHeader(t *testing.T) {
+func TestHTTPCheckPassesAnEndlessBodyButFailsAHugeHeader(t *testing.T) {
 	target := server(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/header" {
 			w.Header().Set("X", strings.Repeat("x", 1<<20))

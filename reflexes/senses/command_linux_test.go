@@ -44,9 +44,9 @@ func TestCommandReportsItsOutput(t *testing.T) {
 	}
 }
 
-// TestCommandEndsWithItsSense: stopping the sense cancels the running command and emits no
+// TestStoppingACommandSensorCancelsItsRunningCommand: stopping the sense cancels the running command and emits no
 // fact.
-func TestCommandEndsWithItsSense(t *testing.T) {
+func TestStoppingACommandSensorCancelsItsRunningCommand(t *testing.T) {
 	begun, ended := make(chan struct{}), make(chan struct{})
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
 		close(begun)

@@ -128,9 +128,9 @@ func needPressure(t testing.TB) {
 	}
 }
 
-// TestPressureOfTheCPU keeps more programs spinning than there are processors,
+// TestBusyCPUsRaiseTheReportedCPUPressure keeps more programs spinning than there are processors,
 // so that one of them always waits.
-func TestPressureOfTheCPU(t *testing.T) {
+func TestBusyCPUsRaiseTheReportedCPUPressure(t *testing.T) {
 	tiertest.Slow(t, "keeps all cores busy")
 	needPressure(t)
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Window: 2 * time.Second}))
@@ -236,7 +236,7 @@ func TestGaugeEmitsOnlyChanges(t *testing.T) {
 	}
 }
 
-func TestPressureWithoutKernelSupport(t *testing.T) {
+func TestMissingPSISupportGivesAnErrorThatNamesTheBootOption(t *testing.T) {
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Dir: t.TempDir()}))
 	err := p.Run(t.Context(), func([]reflexes.Reading) {})
 	if err == nil || !strings.Contains(err.Error(), "psi=1") {

@@ -337,7 +337,7 @@ func dropped(t *testing.T, sockets string) (n int) {
 }
 
 // A managed switch sends LLDP frames all the time, and the kernel counts them as dropped.
-func TestUnknownProtocolsAreNoLinkErrors(t *testing.T) {
+func TestDroppedLLDPFramesDoNotCountAsLinkErrors(t *testing.T) {
 	ns := newNetns(t)
 	host, port := ns.cable(t, "host", "switch")
 	sock := make(chan int)

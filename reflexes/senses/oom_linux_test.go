@@ -279,9 +279,9 @@ func TestOOMVictimsAreFoundInTheKernelLog(t *testing.T) {
 	}
 }
 
-// TestKernelLog reads the log of this kernel from its beginning, ends in the
+// TestKernelLogIsReadFromTheStartAndResumedAfterReopening reads the log of this kernel from its beginning, ends in the
 // middle of it, and goes on from there.
-func TestKernelLog(t *testing.T) {
+func TestKernelLogIsReadFromTheStartAndResumedAfterReopening(t *testing.T) {
 	needRoot(t)
 	log, err := openKmsg("/dev/kmsg", 1)
 	if err != nil {

@@ -41,9 +41,9 @@ func (c *probed) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-// TestUserSensesChangeAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
+// TestUserDefinedSensorsAreAddedAndRemovedAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
 // the values of a removed one become unknown, and a failed one runs again.
-func TestUserSensesChangeAtRunTime(t *testing.T) {
+func TestUserDefinedSensorsAreAddedAndRemovedAtRunTime(t *testing.T) {
 	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	a, b := &probed{name: "a", end: make(chan error)}, &probed{name: "b", end: make(chan error)}
 	o.Set([]SingleTargetSense{a})
@@ -133,10 +133,10 @@ func (c *counting) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-// TestFailedUserSenseKeepsItsCount: a failed sense keeps its count. If the count were withdrawn, rules
+// TestUserDefinedSenseKeepsItsEventCountAfterAFailure: a failed sense keeps its count. If the count were withdrawn, rules
 // would see new edges when it is emitted again. Only removing the sense withdraws the
 // count.
-func TestFailedUserSenseKeepsItsCount(t *testing.T) {
+func TestUserDefinedSenseKeepsItsEventCountAfterAFailure(t *testing.T) {
 	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	c := &counting{probed: &probed{name: "a", end: make(chan error)}}
 	o.Set([]SingleTargetSense{c})

@@ -103,8 +103,8 @@ func families(ids []reflexes.VarID) string {
 	return strings.Join(out, ", ")
 }
 
-// TestSensesPage compares the documentation with the senses.
-func TestSensesPage(t *testing.T) {
+// TestDocsListTheBuiltInSensesAsInTheCode compares the documentation with the senses.
+func TestDocsListTheBuiltInSensesAsInTheCode(t *testing.T) {
 	b, err := os.ReadFile(page)
 	if err != nil {
 		t.Skipf("needs the source beside it: %v", err)
@@ -122,6 +122,6 @@ func TestSensesPage(t *testing.T) {
 		}
 	}
 	if !*update && want != string(b) {
-		t.Error("docs/reflexes/variables.md does not say what the senses are; run go test ./reflexes/senses -run TestSensesPage -update")
+		t.Error("docs/reflexes/variables.md does not say what the senses are; run go test ./reflexes/senses -run TestDocsListTheBuiltInSensesAsInTheCode -update")
 	}
 }

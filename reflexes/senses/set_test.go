@@ -98,8 +98,8 @@ func TestSenseRunsOnlyWhileItsVariablesAreNeeded(t *testing.T) {
 	})
 }
 
-// TestPeriodicReadsAreAligned: periodic samples are aligned to the same instants.
-func TestPeriodicReadsAreAligned(t *testing.T) {
+// TestPollersWithDifferentIntervalsWakeAtTheSameInstants: periodic samples are aligned to the same instants.
+func TestPollersWithDifferentIntervalsWakeAtTheSameInstants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at := map[reflexes.Uptime]int{}
 		var mu sync.Mutex
@@ -132,9 +132,9 @@ func TestPeriodicReadsAreAligned(t *testing.T) {
 	})
 }
 
-// TestRuleVariablesAreSampledFaster: variables that a rule reads are sampled more often than other requested
+// TestVariablesThatARuleReadsAreSampledMoreOftenThanOthers: variables that a rule reads are sampled more often than other requested
 // ones.
-func TestRuleVariablesAreSampledFaster(t *testing.T) {
+func TestVariablesThatARuleReadsAreSampledMoreOftenThanOthers(t *testing.T) {
 	rule, err := reflexes.NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -268,8 +268,8 @@ type resting struct {
 
 func (r *resting) reset() { r.rests++ }
 
-// TestSenseIsResetAfterIdleTime: a sense is reset when it resumes after a pause, but not after a failure.
-func TestSenseIsResetAfterIdleTime(t *testing.T) {
+// TestSenseIsResetAfterAPauseButNotAfterAFailure: a sense is reset when it resumes after a pause, but not after a failure.
+func TestSenseIsResetAfterAPauseButNotAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fail := make(chan error)
 		r := &resting{scripted: &scripted{name: "r", vars: []reflexes.VarID{reflexes.HostLoad}, run: func(ctx context.Context, _ Emit) error {
@@ -350,9 +350,9 @@ func TestSenseBackoffResetsAfterALongTimeWithoutFailure(t *testing.T) {
 	})
 }
 
-// TestStoppingWaitsForTheSense: a sense that takes its time to end is waited for, and is
+// TestSlowlyStoppingSenseIsAwaitedAndNeverRunsTwice: a sense that takes its time to end is waited for, and is
 // never run twice at once.
-func TestStoppingWaitsForTheSense(t *testing.T) {
+func TestSlowlyStoppingSenseIsAwaitedAndNeverRunsTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &scripted{name: "slow", vars: []reflexes.VarID{reflexes.HostLoad}, run: func(ctx context.Context, _ Emit) error {
 			<-ctx.Done()
@@ -420,7 +420,7 @@ func TestStateTransitionsAreNeverLost(t *testing.T) {
 	}
 }
 
-func TestMailboxIsBounded(t *testing.T) {
+func TestBufferOfSensorReadingsDropsReadingsOverItsLimit(t *testing.T) {
 	m := newMailbox(2, 10)
 	for i := range 100 {
 		m.put(0, []reflexes.Reading{newReading(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: fmt.Sprint(i)}, reflexes.Bool(true), 0)})
@@ -446,7 +446,7 @@ func TestMailboxIsBounded(t *testing.T) {
 	}
 }
 
-func TestMailboxAllocatesNothing(t *testing.T) {
+func TestQueueingSenseReadingsAllocatesNoMemory(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	m := newMailbox(1, 10)
 	facts := []reflexes.Reading{newHostReading(reflexes.HostLoad, reflexes.Float(1), 0), newHostReading(reflexes.HostOOMCount, reflexes.Int(1), 0)}

@@ -391,7 +391,7 @@ func (p *fakePID1) send(kind dbus.Type, headers map[dbus.HeaderField]any, body [
 }
 
 // A sense that runs each second removes a unit each second. That must not cause a listing of all units.
-func TestRemovalOfAnIgnoredUnitCausesNoListing(t *testing.T) {
+func TestRemovalOfAnIgnoredUnitDoesNotRelistAllSystemdUnits(t *testing.T) {
 	watch := &unitWatchState{Units: newUnits(t)}
 	for name, want := range map[string]bool{"ganglion.hook-1a2b3c4d.service": false, "nginx.service": true} {
 		if got := watch.applySignal(&dbus.Signal{Name: pid1.OfManager + "UnitRemoved", Body: []any{name}}); got != want {

@@ -49,8 +49,8 @@ func TestUnitTableTracksStatesAndFailures(t *testing.T) {
 	}
 }
 
-// TestUnitFailuresWhileIdleAreNotCounted: failures while no rule read the sense are not counted.
-func TestUnitFailuresWhileIdleAreNotCounted(t *testing.T) {
+// TestUnitFailuresAreNotCountedWhileNoRuleWatchesUnits: failures while no rule read the sense are not counted.
+func TestUnitFailuresAreNotCountedWhileNoRuleWatchesUnits(t *testing.T) {
 	table := newUnitTable()
 	list := func(at reflexes.Uptime, units ...string) []reflexes.Reading {
 		table.markAllUnitsDirty()

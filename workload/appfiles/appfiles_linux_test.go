@@ -120,7 +120,7 @@ func stat(t *testing.T, elem ...string) fs.FileInfo {
 
 var me = Owner{os.Geteuid(), os.Getegid()}
 
-func TestAnotherCheckoutPacksToTheSameBytes(t *testing.T) {
+func TestPackedFilesDoNotDependOnTimestampsUmaskOrGitFiles(t *testing.T) {
 	site := files{"index.html": "hello", "empty": "", "a/b": "/", "current": "->/srv/v1"}
 	first, second := site.writeTo(t, t.TempDir()), site.writeTo(t, t.TempDir())
 	index := filepath.Join(second, "index.html")
@@ -308,7 +308,7 @@ func TestInterruptedUpdatesConvergeToTheLatestSource(t *testing.T) {
 	})
 }
 
-func TestUnrelatedPackageIsRejectedAsSource(t *testing.T) {
+func TestWritingADeclaredFileFailsIfThePackageLacksItsSource(t *testing.T) {
 	it := DeclaredFile{Key: "/a", Source: files{"program": "x"}.writeTo(t, t.TempDir())}
 	if err := FilesDir(t.TempDir()).Write(t.Context(), []DeclaredFile{it}, me, false); !errors.Is(err, ErrNoSource) {
 		t.Error(err)
@@ -330,7 +330,7 @@ func FuzzParseList(f *testing.F) {
 	})
 }
 
-func TestKeepModePreservesTheInitialFiles(t *testing.T) {
+func TestVolumeSourceUpdateDoesNotOverwriteFilesInKeepFirstMode(t *testing.T) {
 	v, dir := newVolume(t)
 	update(t, v, files{"theme": "1", "uploads/1.jpg": "1"}.source(t))
 	v.KeepFirst = true
@@ -344,7 +344,7 @@ func TestKeepModePreservesTheInitialFiles(t *testing.T) {
 	want(t, dir, files{"theme": "2", "uploads/1.jpg": "4"})
 }
 
-func TestSourceUpdateRemovesOnlyItsOwnFiles(t *testing.T) {
+func TestUpdateOfAVolumesSourceKeepsFilesThatTheAppWrote(t *testing.T) {
 	v, dir := newVolume(t)
 	files{"theme": "1", "uploads/1.jpg": "1"}.writeTo(t, dir) // as --copy-data does
 	must(t, os.Chmod(filepath.Join(dir, "uploads"), 0o777), os.Chmod(filepath.Join(dir, "theme"), 0o666))

@@ -287,7 +287,7 @@ func TestDiskFillsDuringAFetch(t *testing.T) {
 	}
 }
 
-func TestFetchWithoutFreeSpace(t *testing.T) {
+func TestFetchFailsBeforeDownloadingIfTheDiskLacksSpace(t *testing.T) {
 	data := noise(9, 2*ChunkSize)
 	d, ps := peers(1, data)
 	s := newStore(t)

@@ -81,9 +81,9 @@ func TestListReadsALayerOnce(t *testing.T) {
 	}
 }
 
-// TestDamagedLayersAreRefusedOrForgotten: a layer that was pushed damaged is refused. One that changed on this disk is
+// TestLayerPushedDamagedIsRefusedAndOneDamagedOnDiskIsDropped: a layer that was pushed damaged is refused. One that changed on this disk is
 // forgotten, so that it is fetched again.
-func TestDamagedLayersAreRefusedOrForgotten(t *testing.T) {
+func TestLayerPushedDamagedIsRefusedAndOneDamagedOnDiskIsDropped(t *testing.T) {
 	plain := makeTar(t, member{name: "a", body: string(noise(1, 8000))})
 	flip := func(b []byte, i int) []byte { b = bytes.Clone(b); b[i] ^= 1; return b }
 	gz, zst := gzipped(t, plain), zstded(t, plain)

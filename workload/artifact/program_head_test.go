@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestReadProgramHead(t *testing.T) {
+func TestFirstBytesOfAPackagedProgramAreReadThroughSymlinks(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, "v2/bin"), 0o755); err != nil {
 		t.Fatal(err)

@@ -63,9 +63,9 @@ func TestUnpackOfEveryFormat(t *testing.T) {
 	}
 }
 
-// TestOnlyFlushedTreesAreTrustedAfterAReboot: after a power cut, settled trees are trusted and unflushed
+// TestUnpackedPackageIsReusedAfterARebootOnlyIfItWasFlushed: after a power cut, settled trees are trusted and unflushed
 // ones are not.
-func TestOnlyFlushedTreesAreTrustedAfterAReboot(t *testing.T) {
+func TestUnpackedPackageIsReusedAfterARebootOnlyIfItWasFlushed(t *testing.T) {
 	s := newStore(t)
 	d := put(t, s, makeTar(t, good...))
 	dir, err := s.Unpack(t.Context(), d, "")

@@ -118,7 +118,7 @@ func TestContainerStartDoesNotWaitForAllHostsFilesToBeUpdated(t *testing.T) {
 	}
 }
 
-func TestResolverFilesOfAReadOnlyCopyWithoutANetwork(t *testing.T) {
+func TestReadOnlyOfflineContainerGetsAMinimalReadOnlyHostsFile(t *testing.T) {
 	h := NewHost(t.TempDir())
 	h.SetNeighbours(neighbours("db"))
 	n := namespace(t, withNames(t, h, testImage(t), ResolverSettings{Own: true, Hostname: "job-0", ReadOnly: true}))
@@ -227,7 +227,7 @@ func TestUpdatesOfTheHostsFileOverwriteOldLinesInsteadOfAppending(t *testing.T) 
 	}
 }
 
-func TestExtraHostsHideOtherNames(t *testing.T) {
+func TestExtraHostsEntriesOverrideAppNamesAndTheHostsOwnEntries(t *testing.T) {
 	extra, of := map[string]string{"DB": intent.HostGateway}, neighbours("db", "cache")
 	own := ownNames
 	own.Extra = extra

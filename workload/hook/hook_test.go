@@ -145,9 +145,9 @@ func TestRunReturnsExitStatusAndOutput(t *testing.T) {
 	}
 }
 
-// TestTimeout checks that a timeout kills the command and its children. With cgroups, that
+// TestTimeoutKillsTheCommandAndItsChildren checks that a timeout kills the command and its children. With cgroups, that
 // includes children that left the session.
-func TestTimeout(t *testing.T) {
+func TestTimeoutKillsTheCommandAndItsChildren(t *testing.T) {
 	tiertest.Heavy(t, "makes control groups")
 	c, dir := shell(t, `trap "" TERM; sleep 1000 & echo $! >$1/near; setsid sh -c 'echo $$ >'$1'/far; exec sleep 1000' & until test -s $1/far; do sleep 0.01; done; echo waiting; wait`)
 	grouped := makeCgroup("try")

@@ -142,7 +142,7 @@ func FuzzLookup(f *testing.F) {
 	})
 }
 
-func TestCheckAppCanStart(t *testing.T) {
+func TestCheckFindsWhetherAnAppCanStartFromItsImage(t *testing.T) {
 	type l = []string
 	tree := mustTree(t, "usr/bin/sh* bin->usr/bin sbin/init* app/run* app/text opt/sh/ etc/passwd=web:x:33:33::/:")
 	run := func(r intent.Run) intent.App { return intent.App{Run: r} }

@@ -180,7 +180,7 @@ func TestFilesAndAccountsAreFoundThroughSymlinks(t *testing.T) {
 	}
 }
 
-func TestScanKeepsAttributes(t *testing.T) {
+func TestLayerScanKeepsModeOwnerTimeAndCapabilities(t *testing.T) {
 	caps := "\x01\x00\x00\x02" + strings.Repeat("\x00", 16)
 	got, err := Scan(bytes.NewReader(tarOf(t, &tar.Header{
 		Typeflag: tar.TypeReg, Name: "/bin/ping", Mode: 0o104755, Uid: 70000, Gid: 5, ModTime: time.Unix(1e9, 0),

@@ -97,7 +97,7 @@ func TestExitIsReportedEvenAfterTheLeaseKeeperHasEnded(t *testing.T) {
 }
 
 // A keeper that ends without a final status counts as killed, and so does its copy.
-func TestKilledKeeperIsReportedAsAKilledCopy(t *testing.T) {
+func TestKilledLeaseWatchdogIsReportedAsAKilledCopy(t *testing.T) {
 	r := launch(t)
 	l := lease(time.Minute, time.Second)
 	h, err := r.handle(r.shell("exec sleep 1000"), l)
@@ -113,7 +113,7 @@ func TestKilledKeeperIsReportedAsAKilledCopy(t *testing.T) {
 }
 
 // A stop leaves the copy its grace where the keeper takes a while to answer.
-func TestStopWaitsForASlowKeeper(t *testing.T) {
+func TestStopKeepsTheGracePeriodIfTheLeaseKeeperAnswersSlowly(t *testing.T) {
 	r := launch(t)
 	h, err := r.handle(r.shell(`trap "exit 7" TERM; : >$D/ready; while :; do sleep 0.01; done`), lease(time.Minute, time.Second))
 	if err != nil {

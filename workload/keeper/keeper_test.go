@@ -372,7 +372,7 @@ func TestSingletonIsKilledAtLeaseExpiryEvenIfItsKeeperIsSuspended(t *testing.T) 
 	})
 }
 
-func TestStopGoesThroughTheKeeper(t *testing.T) {
+func TestStopRequestSignalsTheCopyAndKillsItAfterTheGracePeriod(t *testing.T) {
 	for _, c := range []struct {
 		name, script string
 		grace        time.Duration

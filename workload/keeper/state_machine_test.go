@@ -259,7 +259,7 @@ func TestExpiringLeaseSignalsThenKills(t *testing.T) {
 }
 
 // A keeper that wakes after the deadline kills without a stop signal.
-func TestKeeperPastDeadlineKillsWithoutSignal(t *testing.T) {
+func TestCopyIsKilledWithoutAStopSignalIfItsLeaseHasAlreadyExpired(t *testing.T) {
 	m := leased(t, 10*time.Second)
 	if err := m.extendLease(10*time.Second, 7, time.Hour); err == nil {
 		t.Error("a lease that is over was extended")

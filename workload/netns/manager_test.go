@@ -142,7 +142,7 @@ func TestDialTriesTheAddressAndThenLoopback(t *testing.T) {
 
 // An open connection keeps a namespace alive. The next user of the address must get neither its
 // link nor its flows.
-func TestReleaseRemovesLinkAndFlows(t *testing.T) {
+func TestReleasingANetnsRemovesItsInterfaceAndConntrackEntries(t *testing.T) {
 	h := newTestHost(t)
 	shell(t, "nft 'add table ip track { chain out { type filter hook output priority 0; ct state new; }; }'")
 	defer shell(t, "nft delete table ip track")

@@ -90,7 +90,7 @@ func shell(out, errs *os.File, script string) *exec.Cmd {
 
 // Output that waits in the pipes counts as written: for readers, for the order of the streams, and
 // for the border between two starts.
-func TestOutputInPipesIsRead(t *testing.T) {
+func TestLogReadersSeeOutputThatIsStillBufferedInPipes(t *testing.T) {
 	s := piped(t, Config{})
 	out, errs := opened(t, s)
 	s.RecordStart(web, 1, "v1")
@@ -201,7 +201,7 @@ func TestStoppedCollectorIsReplaced(t *testing.T) {
 }
 
 // After an upgrade the agent replaces the collector of the old binary. It keeps one of its own.
-func TestCollectorOfAnotherBinaryIsReplaced(t *testing.T) {
+func TestLogCollectorOfTheOldBinaryIsReplacedAfterAnUpgrade(t *testing.T) {
 	dir := t.TempDir()
 	old, cfg := filepath.Join(dir, "old"), Config{Dir: filepath.Join(dir, "output")}
 	if out, err := exec.Command("cp", "/proc/"+strconv.Itoa(os.Getpid())+"/exe", old).CombinedOutput(); err != nil {
@@ -270,7 +270,7 @@ func TestCollectorOnAFullDisk(t *testing.T) {
 }
 
 // A read ends at the output that was there when it began.
-func TestReadEndsWhileTheCopyWrites(t *testing.T) {
+func TestLogReadEndsEvenIfTheCopyKeepsWriting(t *testing.T) {
 	s := store(t, 0)
 	out, _ := opened(t, s)
 	fmt.Fprint(out, "line\n")
@@ -316,7 +316,7 @@ func TestCopyOfAnEarlierReleaseKeepsItsLogFilesUntilItsNextVersion(t *testing.T)
 	}
 }
 
-func TestReleaseFreesTheResourcesOfACopy(t *testing.T) {
+func TestUnwatchingACopyClosesItsOutputPipes(t *testing.T) {
 	s := piped(t, Config{})
 	running(t, s)
 	out, errs := opened(t, s)
@@ -356,7 +356,7 @@ func TestOutputHasItsWriteTimeEvenIfThePipesMtimeIsStale(t *testing.T) {
 }
 
 // The collector of a renamed directory serves the copies that the next agent starts there.
-func TestCollectorFollowsItsDirectory(t *testing.T) {
+func TestLogCollectionWorksAfterTheLogDirectoryIsRenamed(t *testing.T) {
 	s := piped(t, Config{})
 	stop := running(t, s)
 	opened(t, s)

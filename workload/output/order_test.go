@@ -170,7 +170,7 @@ func TestOutputIsSeparatedByProcessStart(t *testing.T) {
 
 // Whatever a copy writes, cuts and rotates, all that is kept of each stream is read, in
 // its order, once.
-func TestNoByteIsLostOrDoubled(t *testing.T) {
+func TestLogOutputIsReadOnceAndInOrderAcrossRotations(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 15) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		s := store(t, 2000)
@@ -246,7 +246,7 @@ func FuzzMarks(f *testing.F) {
 	})
 }
 
-func TestOldOrderMarkersAreCompacted(t *testing.T) {
+func TestIndexOfStdoutAndStderrInterleavingStaysBounded(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	l := s.indexes.get(web)

@@ -33,7 +33,7 @@ func TestScannerGivesEachNewLineOnce(t *testing.T) {
 	expect()
 }
 
-func TestScannerReadsOnlyTheEndOfAFlood(t *testing.T) {
+func TestScannerSkipsToTheEndOfALargeBurstOfOutput(t *testing.T) {
 	s := store(t, 1<<30)
 	out, _ := opened(t, s)
 	scanner := s.NewScanner(web)

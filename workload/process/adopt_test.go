@@ -217,7 +217,7 @@ func TestRunningCopyIsAdoptedEvenIfItsRecordIsDamagedOrLost(t *testing.T) {
 }
 
 // An app cannot pass a process of its own for a copy of another.
-func TestProcessWithForgedMarkIsNotAdopted(t *testing.T) {
+func TestProcessThatPosesAsAnotherAppsCopyIsNotAdopted(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	victim := shell(1, "exec sleep 1000")

@@ -180,7 +180,7 @@ func pidOf(d *Driver, app string) int {
 	return s.live.inst.Pid
 }
 
-func TestStartErrors(t *testing.T) {
+func TestFailedStartOfAProcessNamesItsCause(t *testing.T) {
 	d := fresh(t, Config{})
 	dir := dataDir(t)
 	write := func(name, text string, mode os.FileMode) string {

@@ -219,7 +219,7 @@ func refuse(nr uint32) error {
 }
 
 // If the kernel refuses a system call that newFDTable needs, the thread is unchanged.
-func TestRefusedFDTableLeavesThreadUnchanged(t *testing.T) {
+func TestThreadKeepsTheSharedFDTableIfANeededSyscallIsDenied(t *testing.T) {
 	for _, nr := range []uint32{unix.SYS_PIDFD_OPEN, unix.SYS_PIDFD_GETFD, unix.SYS_CLOSE_RANGE} {
 		onThread(t, func() error {
 			if err := refuse(nr); err != nil {
@@ -240,14 +240,14 @@ func TestRefusedFDTableLeavesThreadUnchanged(t *testing.T) {
 }
 
 // An agent whose launchers cannot have tables of their own works all the same.
-func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
+func TestCopiesStartEvenIfThePidfdGetfdSyscallIsRefused(t *testing.T) {
 	tiertest.Slow(t, "runs real copies")
 	onThread(t, func() error {
 		if err := refuse(unix.SYS_PIDFD_GETFD); err != nil {
 			return err
 		}
 		cmd := exec.Command("/proc/self/exe", "-test.v",
-			"-test.run=^(TestCopyRunsAsItsDeclaredUserWithCapabilitiesOnlyForRoot|TestQuickRestartsLeakNoFileDescriptors|TestStartErrors|TestHealthCheckCommandLeavesNoProcessesBehind|TestAgentKilled|TestSingletonCopyHasTheSamePrivilegesAsOtherCopies)$")
+			"-test.run=^(TestCopyRunsAsItsDeclaredUserWithCapabilitiesOnlyForRoot|TestQuickRestartsLeakNoFileDescriptors|TestFailedStartOfAProcessNamesItsCause|TestHealthCheckCommandLeavesNoProcessesBehind|TestAgentKilled|TestSingletonCopyHasTheSamePrivilegesAsOtherCopies)$")
 		cmd.Env = []string{"PATH=" + workload.PlainPath}
 		out, err := cmd.CombinedOutput()
 		if err != nil {

@@ -105,7 +105,7 @@ func TestChildrenGetTheGracePeriod(t *testing.T) {
 }
 
 // A worker in a session of its own is asked to stop before it is killed, also below a keeper.
-func TestDetachedWorkerGetsTheSignal(t *testing.T) {
+func TestChildInItsOwnSessionGetsTheStopSignal(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		const script = `setsid sh -c 'trap "echo clean; exit" TERM; echo up; while :; do sleep 0.01; done' & wait`
@@ -120,7 +120,7 @@ func TestDetachedWorkerGetsTheSignal(t *testing.T) {
 	})
 }
 
-func TestSuspendedCopyHeedsTheSignal(t *testing.T) {
+func TestSuspendedProcessIsTerminatedBySIGTERMOnStop(t *testing.T) {
 	d := fresh(t, Config{})
 	h := start(t, d, shell(1, "exec sleep 1000"), 1)
 	if err := h.Signal(syscall.SIGSTOP); err != nil {

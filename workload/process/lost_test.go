@@ -135,7 +135,7 @@ func TestCopiesAreAdoptedAfterTheDataDirMoves(t *testing.T) {
 }
 
 // A check is never adopted as a copy, even if the records are lost.
-func TestCheckIsNeverAdoptedAsCopy(t *testing.T) {
+func TestHealthCheckProcessIsNeverAdoptedAsTheAppsProcess(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := sleeper("web", 5)
 	p, err := d.prepare(s, d.out.Open)
@@ -189,7 +189,7 @@ func TestUserIDsAreRecoveredFromDirectoriesIfTheirFileIsDamaged(t *testing.T) {
 	}
 }
 
-func TestDefaultUIDRange(t *testing.T) {
+func TestDefaultUIDRangeDependsOnTheUserNamespaceMap(t *testing.T) {
 	for uidMap, want := range map[string]UIDRange{
 		"": privateUIDs, "         0          0 4294967295\n": privateUIDs,
 		"0 100000 65536\n": firstPrivateUIDs, "0 1000000 1000000000\n": firstPrivateUIDs,

@@ -121,7 +121,7 @@ func TestDaemonizedChildrenAreKilledOnLeaseExpiryAndOnStop(t *testing.T) {
 
 // A copy dies with its killed keeper. The driver kills the orphans that it can find, and
 // then reports the exit.
-func TestCopyDiesWithKilledKeeper(t *testing.T) {
+func TestSingletonDiesWhenTheProcessEnforcingItsLeaseIsKilled(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		script := strings.Replace(family, "env -i ", "", 1)
@@ -162,7 +162,7 @@ func TestExitAfterAKilledKeeperIsReportedOnlyWhenAllProcessesAreGone(t *testing.
 
 // The kernel kills a suspended keeper after its deadline. Stop kills a suspended keeper at
 // once.
-func TestSuspendedKeeperIsKilled(t *testing.T) {
+func TestSuspendedLeaseWatchdogIsKilledAtLeaseExpiryOrOnStop(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		inTime(t, func(in time.Duration) bool {

@@ -44,9 +44,9 @@ func needThrottle(t *testing.T, d *Driver) {
 	}
 }
 
-// TestThrottle: all processes of a busy copy are throttled, by the kernel's own count, and
+// TestThrottleLimitsTheCPUOfAllProcessesOfACopyUntilLifted: all processes of a busy copy are throttled, by the kernel's own count, and
 // released again.
-func TestThrottle(t *testing.T) {
+func TestThrottleLimitsTheCPUOfAllProcessesOfACopyUntilLifted(t *testing.T) {
 	d := fresh(t, Config{})
 	needThrottle(t, d)
 	s := shell(1, "while :; do :; done & while :; do :; done")

@@ -219,7 +219,7 @@ func TestProcessMarkerIsVisibleDuringExec(t *testing.T) {
 }
 
 // program.ReadEnviron does not wait for a process whose environment is really empty.
-func TestEmptyEnvironmentIsNotMistakenForExec(t *testing.T) {
+func TestProcessWithAnEmptyEnvironmentIsNotTakenToBeInMidExec(t *testing.T) {
 	cmd := exec.Command("/bin/sleep", "1000")
 	cmd.Env = []string{}
 	if err := cmd.Start(); err != nil {

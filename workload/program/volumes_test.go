@@ -10,7 +10,7 @@ import (
 )
 
 // Any user may pass through to a volume, whatever the umask of the agent is.
-func TestCreateMountPointDir(t *testing.T) {
+func TestMountPointDirsAreWorldTraversableWhateverTheUmask(t *testing.T) {
 	top := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o077))
 	path := filepath.Join(top, "a/b/c")

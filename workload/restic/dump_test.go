@@ -56,7 +56,7 @@ func TestDumpInputSurvivesTheAgentsDeath(t *testing.T) {
 	}
 }
 
-func TestFailedDumpInterruptsOnlyAResticThatHasItsLock(t *testing.T) {
+func TestFailedDumpInterruptsResticOnlyAfterItHasTakenItsLock(t *testing.T) {
 	lock := filepath.Join(t.TempDir(), "lock")
 	cmd := exec.Command("sh", "-c", `touch "$0"; exec cat`, lock)
 	lockAtStop := make(chan error, 1)

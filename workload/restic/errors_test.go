@@ -41,7 +41,7 @@ func TestBadInputIsRefusedBeforeResticRuns(t *testing.T) {
 	}
 }
 
-func TestEnvironmentIsNotInherited(t *testing.T) {
+func TestResticInheritsProxySettingsButNotTheAgentsAWSProfile(t *testing.T) {
 	t.Setenv("AWS_PROFILE", "agent")
 	t.Setenv("HTTPS_PROXY", "proxy.invalid")
 	env := Repository{}.environ("")

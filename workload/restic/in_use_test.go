@@ -105,7 +105,7 @@ func TestBackupDoesNotReportSpecialFilesOrOddNamesAsVanished(t *testing.T) {
 	}
 }
 
-func TestListingNamesWhatASnapshotLacks(t *testing.T) {
+func TestFilesThatVanishDuringABackupAreDetected(t *testing.T) {
 	for script, want := range map[string]VanishedFiles{
 		"rm album/photo":                   {Count: 1, Example: "state/album/photo"},
 		"rm album/photo; : >album/photo":   {Count: 1, Example: "state/album/photo"},
@@ -150,7 +150,7 @@ func TestBackupReportsADirectoryThatIsRenamedDuringEveryAttempt(t *testing.T) {
 	}
 }
 
-func TestSnapshotThatCannotBeComparedIsForgotten(t *testing.T) {
+func TestResticSnapshotIsRemovedIfItsFileListCannotBeChecked(t *testing.T) {
 	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
 	wrapRestic(t, `case $* in *" ls "*) echo Fatal: out of luck >&2; exit 1 ;; esac`)
 	b.InUse = true

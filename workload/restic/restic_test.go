@@ -234,7 +234,7 @@ func TestBackupsGoOnAfterTheRepositoryIsRepaired(t *testing.T) {
 	must(t, err)
 }
 
-func TestDamageFailsCheckAndRestore(t *testing.T) {
+func TestCorruptRepositoryFailsItsCheckAndARestore(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	s, err := r.Backup(t.Context(), b)
 	must(t, err)

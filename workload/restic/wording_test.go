@@ -39,7 +39,7 @@ func TestExitCodesNameTheFailure(t *testing.T) {
 }
 
 // restic 0.14 exits with 0 if the storage refuses the removal.
-func TestForgetFailsIfTheSnapshotStays(t *testing.T) {
+func TestForgetFailsIfResticExitsZeroWithoutRemovingTheSnapshot(t *testing.T) {
 	r := Repository{Location: restictest.Quick(t), Password: restictest.Password}
 	wrapRestic(t, `case $* in *" forget "*) exit 0 ;; esac`)
 	s, err := r.Backup(t.Context(), source(t, db))
@@ -47,7 +47,7 @@ func TestForgetFailsIfTheSnapshotStays(t *testing.T) {
 	wantError(t, r.Forget(t.Context(), []Snapshot{s}), KindDenied, s.ID, "append_only = true")
 }
 
-func TestExpiredLockIsFoundByItsContent(t *testing.T) {
+func TestExpiredLockIsDetectedEvenIfResticRewordsItsMessage(t *testing.T) {
 	r := Repository{Location: restictest.Quick(t), Password: restictest.Password}
 	must(t, os.CopyFS(r.Location+"/locks", os.DirFS("testdata/expired")))
 	wrapRestic(t, strings.Replace(reworded, "tr a-y b-z", "sed 's/ ago/ back/'", 1))

@@ -51,7 +51,7 @@ func cPath(t *testing.T, compiler string) string {
 	})
 }
 
-func TestBuildGuests(t *testing.T) {
+func TestBuildProgramsThatRunInTheSandbox(t *testing.T) {
 	guestPath(t)
 	cPath(t, "cc")
 	cPath(t, "musl-gcc")
@@ -143,7 +143,7 @@ func TestRun(t *testing.T) {
 	expect(t, p, patient, "echo", "it is closed")
 }
 
-func TestDefaultTimeLimit(t *testing.T) {
+func TestHangingProgramIsStoppedAfterTheDefaultLimitOfOneSecond(t *testing.T) {
 	expect(t, load(t, guestPath(t)), Limits{}, "hang", "it ran for more than 1s")
 }
 

@@ -41,7 +41,7 @@ func TestSecretsNeedATmpfs(t *testing.T) {
 	}
 }
 
-func TestLinksAreNotFollowed(t *testing.T) {
+func TestWritingASecretFileDoesNotFollowSymlinks(t *testing.T) {
 	root, outside := inShm(t), t.TempDir()
 	s, target := New([]string{root}, self{}), filepath.Join(outside, "db", "0", "pw")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(target), 0o700), os.WriteFile(target, []byte("mine"), 0o600), os.Symlink(outside, root)); err != nil {

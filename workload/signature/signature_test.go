@@ -67,9 +67,9 @@ func TestValidSignaturesAreAccepted(t *testing.T) {
 	}
 }
 
-// TestDigestSignatureNeedsNoPackage: a signature of the digest that artifact push prints is verified
+// TestSignatureOfADigestIsVerifiedWithoutReadingThePackage: a signature of the digest that artifact push prints is verified
 // without the package.
-func TestDigestSignatureNeedsNoPackage(t *testing.T) {
+func TestSignatureOfADigestIsVerifiedWithoutReadingThePackage(t *testing.T) {
 	for _, c := range []struct{ sig, key string }{{"digest.minisig", "minisign.pub"}, {"digest.sig", "ssh.pub"}} {
 		s, err := Parse(data(t, c.sig))
 		if err != nil {

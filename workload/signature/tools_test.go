@@ -78,9 +78,9 @@ func sshTool(dir string) tool {
 	}
 }
 
-// TestMinisign and TestSignaturesOfSSHKeygenAreVerified check the package against the installed signing tools.
+// TestMinisignSignaturesFromTheInstalledToolAreVerified and TestSignaturesOfSSHKeygenAreVerified check the package against the installed signing tools.
 // Testdata holds signatures that these tools made elsewhere.
-func TestMinisign(t *testing.T) {
+func TestMinisignSignaturesFromTheInstalledToolAreVerified(t *testing.T) {
 	againstTool(t, "minisign", minisignTool(t.TempDir()), []string{"-t", "a comment"}, []string{"-l"})
 }
 

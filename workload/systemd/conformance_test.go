@@ -24,8 +24,8 @@ func TestConformance(t *testing.T) {
 	conform(t, "")
 }
 
-// TestConformanceOfImages runs that suite with copies of an image.
-func TestConformanceOfImages(t *testing.T) {
+// TestConformanceOfTheSystemdDriverWithImages runs that suite with copies of an image.
+func TestConformanceOfTheSystemdDriverWithImages(t *testing.T) {
 	needSystemd(t)
 	conform(t, workloadtest.Image(t))
 }

@@ -265,9 +265,9 @@ func TestFractionalCPUQuotaSurvivesAReload(t *testing.T) {
 	}
 }
 
-// TestAdoptWithLostRecordsAndForeignUnits: a lost record is rebuilt from the unit. Another agent's copies are left
+// TestAdoptionRebuildsLostRecordsAndIgnoresUnitsOfOtherAgents: a lost record is rebuilt from the unit. Another agent's copies are left
 // alone. A copy is not started twice before it is adopted.
-func TestAdoptWithLostRecordsAndForeignUnits(t *testing.T) {
+func TestAdoptionRebuildsLostRecordsAndIgnoresUnitsOfOtherAgents(t *testing.T) {
 	needSystemd(t)
 	dir, otherDir := dataDir(t), dataDir(t)
 	d, other := fresh(t, dir), fresh(t, otherDir)
@@ -308,9 +308,9 @@ func TestAdoptWithLostRecordsAndForeignUnits(t *testing.T) {
 	}
 }
 
-// TestStateDirectoriesAndPurge: state is kept in data_dir, or under its own name if PID 1 cannot keep
+// TestStateDirectoryIgnoresSymlinksOfTheAppAndIsFullyPurged: state is kept in data_dir, or under its own name if PID 1 cannot keep
 // it there. Purge leaves nothing. Links that a copy creates are harmless.
-func TestStateDirectoriesAndPurge(t *testing.T) {
+func TestStateDirectoryIgnoresSymlinksOfTheAppAndIsFullyPurged(t *testing.T) {
 	needSystemd(t)
 	far, err := os.MkdirTemp("/opt", "ganglion-test-")
 	if err != nil {

@@ -63,7 +63,7 @@ func TestUnitShowsNoSecretOfItsCommand(t *testing.T) {
 }
 
 // PID 1 may skip the state in which the second process ran.
-func TestTrackerReportsTheLastExitOfAUnitThatRemains(t *testing.T) {
+func TestLastExitIsReportedForAUnitThatStaysActiveAfterExit(t *testing.T) {
 	tr, now := exitTracker{firstStartNumber: 1, selfHeals: true, svc: serviceState{mainPID: 7, lastPID: 7, startUSec: 1}}, time.Now()
 	tr.begin()
 	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 1, exitUSec: 2, code: cldExited, status: 1}, now)

@@ -72,10 +72,10 @@ func gone(t testing.TB, d *Driver, dir string) {
 	})
 }
 
-// TestExitWithoutAgentReachesNextAgent: how a copy that runs once has ended is known to the next
+// TestNextAgentLearnsTheExitStatusOfAJobThatEndedWithoutAnAgent: how a copy that runs once has ended is known to the next
 // agent, and to the one after it if that one died; once it is forgotten nothing
 // is left.
-func TestExitWithoutAgentReachesNextAgent(t *testing.T) {
+func TestNextAgentLearnsTheExitStatusOfAJobThatEndedWithoutAnAgent(t *testing.T) {
 	needSystemd(t)
 	for i, c := range []struct {
 		name, script string

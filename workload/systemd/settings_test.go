@@ -15,7 +15,7 @@ import (
 
 // PID 1 reads a unit back from its own file at a daemon-reload. A copy that it restarts after
 // that has the same settings. No value of a variable shows on the bus.
-func TestSettingsOutliveAReload(t *testing.T) {
+func TestProcessSettingsSurviveASystemdDaemonReload(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, sh(`test -w /run/settings-test && echo $(umask) $(ulimit -Sn) $(grep CapEff /proc/self/status) $USER $(grep -z ^a.b= /proc/$$/environ | tr -d '\0'); exec sleep 1000`))

@@ -147,7 +147,7 @@ func TestSuspendedLeaseKeeperIsKilledAfterTheDeadline(t *testing.T) {
 
 // On a host shutdown or a manual stop of the unit, the copy gets its stop signal and its
 // grace period.
-func TestKeeperIsStoppedByPID1(t *testing.T) {
+func TestSingletonGetsItsStopSignalWhenSystemdStopsItsUnit(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := leasedSpec(sh(`trap 'exit 9' TERM; : >$STATE_DIR/pid; while :; do sleep 0.02; done`), time.Minute)

@@ -11,10 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestThrottle: PID 1 throttles the unit of a copy, then restores the copy's own limit and
+// TestThrottleLowersAUnitsCPUQuotaAndRestoresIt: PID 1 throttles the unit of a copy, then restores the copy's own limit and
 // leaves nothing behind. The test checks the unit's properties, not whether this host has
 // the controller.
-func TestThrottle(t *testing.T) {
+func TestThrottleLowersAUnitsCPUQuotaAndRestoresIt(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, sh("exec sleep 1000"))

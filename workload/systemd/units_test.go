@@ -212,7 +212,7 @@ func TestExitsAreReportedInOrderDespiteMissingOrLateUnitStates(t *testing.T) {
 	}
 }
 
-func TestExitTrackerEdgeCases(t *testing.T) {
+func TestUnitExitIsDetectedFromUnusualSystemdStateSequences(t *testing.T) {
 	now := time.Now()
 	run := serviceState{mainPID: 7, lastPID: 7, startUSec: 10}
 	tr := exitTracker{firstStartNumber: 1, selfHeals: true}
@@ -302,7 +302,7 @@ func TestShellWrapperPreservesArguments(t *testing.T) {
 	}
 }
 
-func TestExplainSetupFailure(t *testing.T) {
+func TestSystemdSetupExitStatusIsTranslatedToItsCause(t *testing.T) {
 	p := &preparedStart{spec: specOf("web", 1, nil), path: "/bin/sh", dir: "/x"}
 	for status, want := range map[int32]string{200: "/x", 203: "/bin/sh", 217: "user", 226: "status 226"} {
 		if err := explainSetupFailure(p, status); !strings.Contains(err.Error(), want) {
@@ -329,7 +329,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 
 // A start that PID 1 reports as failed still counts if its program ran, even if PID 1 has
 // already begun the next start.
-func TestFailedUnitStartCountsIfItsProgramRan(t *testing.T) {
+func TestFailedUnitStartCountsAsAStartIfTheProgramRan(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		svc  serviceState

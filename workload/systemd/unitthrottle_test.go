@@ -185,10 +185,10 @@ func (h *holding) throttle(most workload.Throttle) error {
 	return err
 }
 
-// TestUnitThrottleAcrossCrashesAndOperatorChanges: for any operator settings and agent crashes, a throttle that is
+// TestUnitThrottleRespectsOperatorLimitsAcrossAgentCrashes: for any operator settings and agent crashes, a throttle that is
 // reported as set is in force and never exceeds the unit's own observed limit. After the
 // throttle, the operator's files apply again.
-func TestUnitThrottleAcrossCrashesAndOperatorChanges(t *testing.T) {
+func TestUnitThrottleRespectsOperatorLimitsAcrossAgentCrashes(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 150) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		dying := 0
@@ -391,10 +391,10 @@ const (
 	ownMemory = "943718400"
 )
 
-// TestThrottleUnit uses a real PID 1. A throttle survives restarts and reloads, even if
+// TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns uses a real PID 1. A throttle survives restarts and reloads, even if
 // the operator has a drop-in with a later name. Afterwards the unit's files apply again.
 // Runtime properties set by others are preserved.
-func TestThrottleUnit(t *testing.T) {
+func TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns(t *testing.T) {
 	u := newThrottledUnit(t)
 	u.is("before", ownQuota, ownMemory)
 	u.throttle(workload.Throttle{CPU: 0.2, Memory: 100 << 20})

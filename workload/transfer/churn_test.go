@@ -237,7 +237,7 @@ func TestTransferResumesAfterAKillAtAnyMoment(t *testing.T) {
 }
 
 // Neither many files nor a large one take memory.
-func TestManyFilesTakeNoMemory(t *testing.T) {
+func TestTransferOfManyFilesUsesBoundedMemory(t *testing.T) {
 	if grown := manyFiles(t, 20_000, 2); grown > 32<<20 {
 		t.Errorf("the heap grew by %d MB", grown>>20)
 	}

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-func TestScratchFileThatWasCutShortIsReplaced(t *testing.T) {
+func TestTruncatedTemporaryDatabaseIsReplacedOnOpen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "scratch")
 	for pages := range 4 {
 		db, err := openUnsyncedDB(path, bbolt.Options{})

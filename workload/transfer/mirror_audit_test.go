@@ -89,7 +89,7 @@ func TestAuditFindsDamageAndTheNextSyncRepairsIt(t *testing.T) {
 	}
 }
 
-func TestChecksumSyncRepairsWithoutAnAudit(t *testing.T) {
+func TestChecksumSyncAloneRepairsDamagedAndMissingMirrorFiles(t *testing.T) {
 	p := auditedPair(t)
 	must(t, os.WriteFile(p.to+"/a/b/file", []byte("junk"), 0o644), os.Remove(p.to+"/a/z"))
 	p.ask.Compare = true

@@ -325,7 +325,7 @@ func TestIncrementalSyncUpgradesAnOldIndex(t *testing.T) {
 	}
 }
 
-func TestBusyFileIsReadOnce(t *testing.T) {
+func TestMirrorSyncReadsAConstantlyChangingFileOnlyOnce(t *testing.T) {
 	const size = 4 << 20
 	for _, fs := range []string{"ext4", "xfs"} {
 		t.Run(fs, func(t *testing.T) {
@@ -350,7 +350,7 @@ func TestBusyFileIsReadOnce(t *testing.T) {
 	}
 }
 
-func TestPauseThatExceededItsLimitIsNotRepeated(t *testing.T) {
+func TestMirrorSyncDoesNotRepeatAnAppPauseThatTookTooLong(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(2<<20, 1))
 	p.sync(t)
@@ -383,7 +383,7 @@ func TestPauseThatExceededItsLimitIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestIdleAgentHashesOnAllCores(t *testing.T) {
+func TestHasherUsesSeveralCoresEvenIfGOMAXPROCSIsOne(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	if cores := len(newHasher(nil, nil).bufs); cores != min(runtime.NumCPU(), maxCores) {
 		t.Errorf("%d of %d cores", cores, runtime.NumCPU())

@@ -283,6 +283,6 @@ func TestMirrorSeesMappedWritesOnAnOverlay(t *testing.T) {
 	hiddenChanges(t, newPair(t, overlayDir(t), memoryDir(t)), 1)
 }
 
-func TestMoveSeesMappedWritesOnAnOverlay(t *testing.T) {
+func TestDataTransferDetectsMmapWritesOnOverlayfs(t *testing.T) {
 	checkMappedWritesAreSeen(t, newRigFrom(t, overlayDir(t)))
 }

@@ -192,7 +192,7 @@ func (m meanwhile) Write(b []byte) (int, error) {
 }
 
 // The last pass has read "a" when a writer that nobody has paused changes a later entry.
-func TestWriterDuringTheFinalPassFailsTheSync(t *testing.T) {
+func TestMirrorSyncFailsIfFilesChangeDuringItsFinalPass(t *testing.T) {
 	for name, change := range map[string]func(*pair){
 		"write":  func(p *pair) { p.patch(t, "dir/b", 0, []byte("late")) },
 		"remove": func(p *pair) { os.Remove(p.path("dir/b")) },
@@ -214,7 +214,7 @@ func TestWriterDuringTheFinalPassFailsTheSync(t *testing.T) {
 	}
 }
 
-func TestSyncsQueueWhileTheMirrorIsPinned(t *testing.T) {
+func TestMirrorUpdatesAreAppliedOnlyAfterReadersReleaseTheirLocks(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
 	first, old := p.sync(t), describe(t, p.from)
@@ -243,7 +243,7 @@ func TestSyncsQueueWhileTheMirrorIsPinned(t *testing.T) {
 }
 
 // The tree cannot be listed while journals wait for it.
-func TestMirrorIsListedOnlyAfterQueuedSyncsApply(t *testing.T) {
+func TestSyncListsAMirrorsFilesOnlyAfterEarlierSyncsAreApplied(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("one"))
 	p.sync(t)
@@ -328,7 +328,7 @@ func TestDamagedMirrorIsInvalidatedAndRepaired(t *testing.T) {
 	broken(err)
 }
 
-func TestEmptiedVolumeKeepsTheMirror(t *testing.T) {
+func TestEmptiedVolumeDoesNotOverwriteItsMirror(t *testing.T) {
 	p := memoryPair(t)
 	p.ask.Volumes = []string{"volumes/data/", "volumes/never"}
 	p.write(t, "volumes/data/db", []byte("rows"))
@@ -460,7 +460,7 @@ func stream(t testing.TB, list ...op) []byte {
 	return b.Bytes()
 }
 
-func TestMalformedSyncKeepsTheMirror(t *testing.T) {
+func TestMalformedSyncStreamLeavesTheMirrorUnchanged(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	p.sync(t)

@@ -72,7 +72,7 @@ func TestTreeIsCopiedWithAllMetadata(t *testing.T) {
 	}
 }
 
-func TestLaterPassesSendWhatChanged(t *testing.T) {
+func TestRepeatedTransferSendsOnlyChangedBlocks(t *testing.T) {
 	r := newRig(t)
 	big := noise(8<<20, 2)
 	r.write(t, "big", big)
@@ -102,7 +102,7 @@ func TestLaterPassesSendWhatChanged(t *testing.T) {
 }
 
 // A write to mapped memory changes the times of a file only when the page was clean.
-func TestMappedWritesAreSeen(t *testing.T) { checkMappedWritesAreSeen(t, newRig(t)) }
+func TestSyncCopiesWritesMadeThroughMmap(t *testing.T) { checkMappedWritesAreSeen(t, newRig(t)) }
 
 func checkMappedWritesAreSeen(t *testing.T, r *rig) {
 	r.write(t, "map", noise(1<<20, 3))
@@ -207,7 +207,7 @@ func TestFreeSpaceIsCheckedBeforeFetching(t *testing.T) {
 	}
 }
 
-func TestMissingDirectoryIsReported(t *testing.T) {
+func TestTransferFailsIfTheSourceDirectoryIsMissing(t *testing.T) {
 	r := newRig(t)
 	must(t, os.RemoveAll(r.from))
 	if _, err := r.SyncOnce(context.Background()); !errors.Is(err, ErrNoSource) {

@@ -75,7 +75,7 @@ func TestSlowRequestBodyTimesOut(t *testing.T) {
 	})
 }
 
-func TestSilentUploadHoldsNoConnection(t *testing.T) {
+func TestProxyClosesAStalledUploadAfterAnErrorResponse(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(time.Second)

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestSecondDialGoesToAnotherHost(t *testing.T) {
+func TestProxyDialsABackendOnAnotherHostIfTheFirstDialHangs(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		sound := r.copy("v1", echo)
 		sound.Host = "h2"

@@ -238,7 +238,7 @@ func TestBadRequestIsNotABackendError(t *testing.T) {
 	})
 }
 
-func TestCountsOfVanishedVersionsAreDropped(t *testing.T) {
+func TestRequestCountersOfVersionsWithoutBackendsExpire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		v1, v2, c := r.copy("v1", echo), r.copy("v2", echo), r.client(1)
 		for _, b := range []Backend{v1, v2, v1} {

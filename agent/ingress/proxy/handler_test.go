@@ -152,7 +152,7 @@ func TestCertificateIsChosenByServerName(t *testing.T) {
 	want(t, "PEMs that are kept", len(r.certificates.Load().parsed), 2)
 }
 
-func TestEscapedSlashStaysBesideUnescapedCharacters(t *testing.T) {
+func TestProxyKeepsAnEscapedSlashWhileEscapingOtherCharacters(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) { fmt.Fprint(w, req.RequestURI) })))
 		want(t, "target", readAnswer(r.open("GET /a%2fb|ü[1] HTTP/1.1\r\nHost: web.test\r\n\r\n")).body, "/a%2fb%7C%C3%BC[1]")

@@ -117,7 +117,7 @@ func TestSlowBackendIsReadmitted(t *testing.T) {
 	})
 }
 
-func TestEjectedBackendReturnsWithoutIdempotentRequests(t *testing.T) {
+func TestEjectedBackendIsUsedAgainEvenIfAllRequestsArePOSTs(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		m.fails.Store(true)
 		r.failures(10*time.Second, post)

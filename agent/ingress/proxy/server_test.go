@@ -105,7 +105,7 @@ func TestGracefulShutdown(t *testing.T) {
 	})
 }
 
-func TestServeWithoutConnectionsEndsAtOnce(t *testing.T) {
+func TestProxyWithoutConnectionsShutsDownAtOnce(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		begun := time.Now()
 		r.stop()

@@ -49,7 +49,7 @@ func TestOlderReleaseDoesNotServeRestrictedRoutes(t *testing.T) {
 	})
 }
 
-func TestProxyProtocol(t *testing.T) {
+func TestProxyProtocolHeaderIsAcceptedOnlyFromTrustedNetworks(t *testing.T) {
 	t.Parallel()
 	const admin = "GET /admin HTTP/1.1\r\nHost: web.test\r\nX-Forwarded-For: 10.0.0.9\r\n\r\n"
 	r := onLoopback(t)

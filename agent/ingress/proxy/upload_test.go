@@ -50,7 +50,7 @@ func TestBodyIsBufferedUnlessItIsAStream(t *testing.T) {
 	})
 }
 
-func TestEachPieceOfAStreamArrivesAtOnce(t *testing.T) {
+func TestProxyForwardsEachChunkOfAnUploadWithoutBuffering(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		begun := time.Now()
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
@@ -63,7 +63,7 @@ func TestEachPieceOfAStreamArrivesAtOnce(t *testing.T) {
 	})
 }
 
-func TestUploadsShareTheirMemory(t *testing.T) {
+func TestUploadIsStreamedWhenTheSharedBufferLimitIsReached(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		const others = maxAllBuffered - 10*bufferSize
 		r.buffered.Store(others)

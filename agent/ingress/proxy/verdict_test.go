@@ -105,7 +105,7 @@ func TestFailuresOfOneClientDoNotMoveOtherClients(t *testing.T) {
 	})
 }
 
-func TestStickyClientLeavesOnlyACopyThatFailsIt(t *testing.T) {
+func TestStickySessionMovesOnlyWhenItsBackendFailsItsRequests(t *testing.T) {
 	withShop(t, true, func(t *testing.T, s *shop) {
 		before := s.visit()
 		s.divert()
@@ -144,7 +144,7 @@ func TestOneClientsFailuresDivertOnlyThatClient(t *testing.T) {
 	})
 }
 
-func TestEjectionExpiresWithItsFailureSamples(t *testing.T) {
+func TestEjectedBackendReturnsWhenItsFailuresAgeOutOrOthersFailToo(t *testing.T) {
 	for name, end := range map[string]func(*shop){
 		"no more requests come": func(*shop) { time.Sleep(evidenceLifetime) },
 		"the others fail too": func(s *shop) {
@@ -201,7 +201,7 @@ func TestStandbyBackendIsIdleUntilAnotherIsBusy(t *testing.T) {
 	})
 }
 
-func TestCopyOfAMostlySlowAppIsEjected(t *testing.T) {
+func TestFailingBackendIsEjectedEvenIfTheOtherIsUsuallySlow(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var asked atomic.Int32
 		slow := r.copy("v1", func(http.ResponseWriter, *http.Request) {
@@ -242,7 +242,7 @@ func TestLongPollDoesNotDelayEjection(t *testing.T) {
 	})
 }
 
-func TestNoRequestRunsTwiceAtOnce(t *testing.T) {
+func TestIngressNeverRunsARequestOnTwoBackendsAtOnce(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var running atomic.Int32
 		counted := func(code int) http.HandlerFunc {

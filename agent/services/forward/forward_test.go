@@ -98,7 +98,7 @@ func ask(conn net.Conn) string {
 	return string(buf[:n])
 }
 
-func TestConnectionsOutliveTheAgentAndTheRoute(t *testing.T) {
+func TestProxiedTCPConnectionSurvivesAgentExitAndABackendChange(t *testing.T) {
 	c, route, _ := newClient(t)
 	a, b := backend(t, "a"), backend(t, "b")
 	apply(t, c, route, a)
@@ -146,7 +146,7 @@ func TestAKilledForwarderIsReplaced(t *testing.T) {
 }
 
 // The client kills the forwarder after its last answer. The repeats give that race many chances.
-func TestAForwarderWithoutRoutesLeavesNothing(t *testing.T) {
+func TestServiceProxyWithNothingToForwardExitsAndLeavesNoFiles(t *testing.T) {
 	c, route, ended := newClient(t)
 	for range 100 {
 		apply(t, c, route)
@@ -160,7 +160,7 @@ func TestAForwarderWithoutRoutesLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestATakenAddressIsReported(t *testing.T) {
+func TestForwarderReportsAListenAddressThatIsInUse(t *testing.T) {
 	c, route, _ := newClient(t)
 	route.Listen = backend(t, "a")
 	if err := c.Apply([]Route{route}); err == nil || !strings.Contains(err.Error(), "address already in use") {

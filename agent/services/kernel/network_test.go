@@ -133,7 +133,7 @@ func TestForwardingIsTurnedOnAndRestored(t *testing.T) {
 	expect("after ip_forward was turned off", "eth0 eth1", "011")
 }
 
-func TestOnlyHostsSendIntoVXLAN(t *testing.T) {
+func TestVXLANPortAcceptsPacketsOnlyFromHostAddresses(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	table := names.Table{Range: h.prefix, Network: twoHosts}
 	if _, err := h.Apply(table.View(names.LocalHostState{Name: "h1", Reported: names.IndexReadyCopies(h.self, nil)}), h.self); err != nil {

@@ -290,7 +290,7 @@ func TestTunnelSetupErrorNamesItsCause(t *testing.T) {
 	}
 }
 
-func TestCheckNoNetworkOverlap(t *testing.T) {
+func TestOverlapOfHostNetworksWithTheCopyAddressRangeIsDetected(t *testing.T) {
 	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
 	h := hosts[0]
 	apply(h)

@@ -102,7 +102,7 @@ func mockServer(t *testing.T, network string, h dns.HandlerFunc) netip.AddrPort 
 	return netip.MustParseAddrPort(map[string]net.Addr{"udp": udp.LocalAddr(), "tcp": tcp.Addr()}[network].String())
 }
 
-func TestForeignNamesAreForwarded(t *testing.T) {
+func TestDNSQueriesForNamesOutsideTheMeshAreForwardedUpstream(t *testing.T) {
 	for _, network := range []string{"udp", "tcp"} {
 		upstream := &Upstream{readAt: time.Now().Add(time.Hour), servers: []netip.AddrPort{
 			mockServer(t, network, func(dns.ResponseWriter, *dns.Msg) {}),

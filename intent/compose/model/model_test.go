@@ -194,7 +194,7 @@ compose.override.yaml:2: the volume "v" is`
 	}
 }
 
-func TestOptionsAndComposeVariablesSelectNameFilesAndProfiles(t *testing.T) {
+func TestOptionsAndEnvironmentChooseProjectNameFilesAndProfiles(t *testing.T) {
 	project := files{
 		"compose.yaml": service("user: $U, profiles: [p]") + "  b: {image: y}", "sub/c.yaml": service("user: $U, build: ."),
 		".env/": "", "e": "U=e\nCOMPOSE_PROFILES=p", "sub/.env": "U=sub",

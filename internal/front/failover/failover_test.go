@@ -156,7 +156,7 @@ func TestASilentHostDelaysNoRequest(t *testing.T) {
 	m.answers("h2") // it is tried first now
 }
 
-func TestPingsFindADeadConnection(t *testing.T) {
+func TestClientDetectsADeadConnectionByPingAndFailsOver(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.transport.timings.ping = 500 * time.Millisecond
 	m.answers("h1")
@@ -203,7 +203,7 @@ func TestRejectedRetryOnAnotherHostReportsAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestOnlyAWriteWithAKeyIsRepeatedAfterAnUnknownOutcome(t *testing.T) {
+func TestWriteWithUnknownOutcomeIsRetriedOnlyWithAnIdempotencyKey(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].does(func(w http.ResponseWriter, _ *http.Request) {
 		if m.hosts[0].got.Load() <= 2 {
@@ -301,7 +301,7 @@ func TestRevokedTokenFailsWithoutWaitingForOtherHosts(t *testing.T) {
 	}
 }
 
-func TestAForeignMeshIsDenied(t *testing.T) {
+func TestServerCertificateOfAnotherMeshGivesADeniedError(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.transport.cfg.TLS.VerifyConnection = func(tls.ConnectionState) error { return errors.New("not of this mesh") }
 	if err := m.Post(t.Context(), "/v1/apply", nil, nil, nil); api.CodeOf(err) != api.CodeDenied || !strings.Contains(err.Error(), "not of this mesh") {

@@ -47,7 +47,7 @@ func TestSSHDestinationIsValidated(t *testing.T) {
 }
 
 // The key of root on a cloud image has a forced command, which prints the user to log in as.
-func TestRefusedLoginQuotesTheHost(t *testing.T) {
+func TestRefusedSSHLoginErrorIncludesTheServersMessage(t *testing.T) {
 	dir := t.TempDir()
 	ssh := "#!/bin/sh\necho 'Warning: Permanently added box1 to the list of known hosts.' >&2\n" +
 		`echo 'Please login as the user "ubuntu" rather than the user "root".'; echo; exit 142`

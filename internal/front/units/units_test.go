@@ -184,7 +184,7 @@ func TestCommentWithAUnitPathDoesNotSplitAUnitFile(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfTheStartLimitsOnlyAOneshot(t *testing.T) {
+func TestSystemdStartTimeoutBecomesARunTimeoutOnlyForOneshotUnits(t *testing.T) {
 	for kind, want := range map[string]intent.Duration{"oneshot": 30 * intent.Second, "simple": 0} {
 		r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\nTimeoutSec=30\nType="+kind+"\n\n# /a.timer\n[Timer]\nOnCalendar=daily\n", box())
 		if got := r.Apps[0].Run.Timeout; got != want {
@@ -232,7 +232,7 @@ func TestUnitConversionReportsEachSettingItCannotConvert(t *testing.T) {
 	}
 }
 
-func TestUnitThatCannotBecomeAnAppGetsOneReason(t *testing.T) {
+func TestUnconvertibleSystemdUnitIsRefusedWithOneReason(t *testing.T) {
 	const start = "[Service]\nExecStart=/bin/x\n"
 	for _, c := range []struct{ name, text, want string }{
 		{"a.service", start + "Type=forking", "must stay in the foreground"},

@@ -66,7 +66,7 @@ func only(t *testing.T, dir, name string) {
 	}
 }
 
-func TestReplaceNoSync(t *testing.T) {
+func TestReplaceNoSyncReplacesTheWholeFileContent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	for _, content := range []string{strings.Repeat("one", 10_000), "two", ""} {
 		if err := ReplaceNoSync(path, []byte(content), 0o600); err != nil {

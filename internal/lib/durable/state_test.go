@@ -63,7 +63,7 @@ func TestUnmarshalFindsEachFlippedBit(t *testing.T) {
 }
 
 // Files without a header are of format 1; so is every list.
-func TestUnmarshalWithoutHeader(t *testing.T) {
+func TestStateFileWithoutAVersionHeaderIsReadAsFormatOne(t *testing.T) {
 	list := []string{"kept"}
 	if err := Unmarshal([]byte(`null`), 1, &list); err != nil || !slices.Equal(list, []string{"kept"}) {
 		t.Errorf("%q, %v", list, err)
@@ -92,7 +92,7 @@ func TestUnmarshalWithoutHeader(t *testing.T) {
 	}
 }
 
-func TestReadOrQuarantine(t *testing.T) {
+func TestCorruptStateFileIsSetAsideAndDefaultsAreUsed(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ports.json")
 	var lines bytes.Buffer
@@ -121,7 +121,7 @@ func TestReadOrQuarantine(t *testing.T) {
 }
 
 // A file written by a later release stays in place.
-func TestFileOfALaterFormatStaysInPlace(t *testing.T) {
+func TestStateFileFromANewerReleaseIsNotQuarantined(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "slice.json")
 	data, err := Marshal(2, ports{Gossip: 1})

@@ -80,7 +80,7 @@ func (t *table) wantOnly(want Flow) {
 	}
 }
 
-func TestDeleteTakesOnlyMatchingFlows(t *testing.T) {
+func TestDeleteRemovesOnlyMatchingConntrackFlows(t *testing.T) {
 	bothFamilies(t, func(t *table) {
 		datagrams, other := t.toOld, t.toNew
 		datagrams.Protocol, datagrams.TCPState = unix.IPPROTO_UDP, 0
@@ -128,7 +128,7 @@ func TestDeleteSparesAFlowThatChangesAfterTheListing(t *testing.T) {
 	}
 }
 
-func TestDeleteSparesAPortThatIsReusedAtTheLastMoment(t *testing.T) {
+func TestConntrackDeleteSparesANewFlowThatReusesTheClientPort(t *testing.T) {
 	bothFamilies(t, func(t *table) {
 		t.create(t.toOld)
 		t.must(Delete(t.family, func(f Flow) bool { return f == t.toOld }, func(Flow) { t.reuseClientPort() }))
@@ -136,7 +136,7 @@ func TestDeleteSparesAPortThatIsReusedAtTheLastMoment(t *testing.T) {
 	})
 }
 
-func TestDeleteFindsPingsAndFlowsInZones(t *testing.T) {
+func TestDeleteRemovesICMPFlowsInConntrackZones(t *testing.T) {
 	tiertest.Heavy(t, "runs nft")
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("needs the nft command")

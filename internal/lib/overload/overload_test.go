@@ -35,7 +35,7 @@ func TestSlowdownFactorFollowsTheMedianTimerDelay(t *testing.T) {
 	}
 }
 
-func TestSlowdownEndsInSteps(t *testing.T) {
+func TestSlowdownFactorHalvesStepByStepAfterAnOverload(t *testing.T) {
 	for late, want := range map[time.Duration]time.Duration{time.Millisecond: 16 * time.Second, 30 * time.Millisecond: 28 * time.Second} {
 		g, now := &overloadEstimator{slowdown: 1}, time.Now()
 		history(g, &now, slices.Repeat([]time.Duration{time.Second}, 20)...)

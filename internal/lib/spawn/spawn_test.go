@@ -125,7 +125,7 @@ func TestChildrenStartCorrectlyDuringGarbageCollection(t *testing.T) {
 	wg.Wait()
 }
 
-func TestInitProgramFitsItsBuffer(t *testing.T) {
+func TestMachineCodeOfTheInitProcessFitsItsSizeLimit(t *testing.T) {
 	first := uintptr(unsafe.Pointer(initAddress()))
 	if f, behind := runtime.FuncForPC(first), runtime.FuncForPC(first+initSize); !strings.Contains(f.Name(), "initCode") || behind.Entry() == first {
 		t.Errorf("%s has more than %d bytes; raise initSize", f.Name(), initSize)

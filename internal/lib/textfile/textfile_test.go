@@ -26,7 +26,7 @@ func TestDecodeNormalizesEncodingsAndLineEnds(t *testing.T) {
 	}
 }
 
-func TestDescribeUnexpectedChar(t *testing.T) {
+func TestUnexpectedCharactersGetAReadableDescription(t *testing.T) {
 	for in, want := range map[string]string{
 		"": "", "'": "", "\u00a0": "U+00A0, a non-breaking space", "\u200b": "U+200B, an invisible", "“": "quote", "–": "dash", "\xfc": "0xFC is not UTF-8",
 	} {

@@ -11,7 +11,7 @@ import (
 	"testing/fstest"
 )
 
-func TestSeeds(t *testing.T) {
+func TestEnvironmentSetsTheFirstSeedAndTheNumberOfSeeds(t *testing.T) {
 	n := 3
 	if !Full || testing.Short() {
 		n = 21

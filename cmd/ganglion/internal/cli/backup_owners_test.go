@@ -12,7 +12,7 @@ import (
 
 // The image has neither ENTRYPOINT nor CMD, and the app that stays for the volume has no command either. The
 // first service has no copy, because the driver of this mesh cannot start one from arguments alone.
-func TestPruneOfAServiceWhoseImageHasNoCommand(t *testing.T) {
+func TestPruningAServiceKeepsItsSharedVolumeIfItsImageHasNoCommand(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		pushed(t, m, savedImage(t, native(image.Config{Cmd: []string{}}), "bin/sleep"), "bare", "")
 		web := "  web: {image: bare, command: [sleep], deploy: {replicas: 0}, volumes: [data:/data]}\n"

@@ -210,7 +210,7 @@ h3    up     1 → 2   1.5 of 4  4.0GiB of 8.0GiB  8 of 10
 	}
 }
 
-func TestPlanJSONHasEveryList(t *testing.T) {
+func TestPlanJSONPrintsEmptyListsInsteadOfOmittingThem(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/plan", map[string]any{})
 	got := f.run("plan", "--lose", "h1", "-o", "json")

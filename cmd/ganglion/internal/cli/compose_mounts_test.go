@@ -28,7 +28,7 @@ func TestReplacingAVolumeAtTheSamePathNeedsConfirmation(t *testing.T) {
 	})
 }
 
-func TestAFreshCheckoutDeletesNoUploads(t *testing.T) {
+func TestApplyFromAFreshCheckoutKeepsUploadedFilesInTheVolume(t *testing.T) {
 	for _, first := range []string{"apply ", "apply --copy-data "} {
 		projectMesh(t, virtual.Config{Hosts: 1, Seed: 2}, func(t *testing.T, m *virtual.Mesh) {
 			web := service("web", "volumes: [./wp-content:/wp-content]")

@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// TestSuccessfulExitIsNotRestartedOnFailurePolicy: with restart.on = "failure", a program that ends runs exactly once for each
+// TestRestartOnFailureDoesNotRestartAfterASuccessfulExit: with restart.on = "failure", a program that ends runs exactly once for each
 // version, request and boot.
-func TestSuccessfulExitIsNotRestartedOnFailurePolicy(t *testing.T) {
+func TestRestartOnFailureDoesNotRestartAfterASuccessfulExit(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		h, counted := m.Hosts[0], 0

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestTheLinesOfAFileAreBoundedAndEscaped(t *testing.T) {
+func TestDiffOfAnAppFileIsTruncatedAndEscapesControlCharacters(t *testing.T) {
 	with := func(text string) intent.Intents {
 		return intent.Intents{Apps: []intent.App{{Name: "web", Files: map[string]intent.File{"/etc/a.conf": {Content: text}}}}}
 	}

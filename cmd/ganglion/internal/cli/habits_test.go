@@ -113,7 +113,7 @@ func TestStoppedProjectIsStartedByApplyOnlyOnRequest(t *testing.T) {
 	})
 }
 
-func TestRunDeclaresAService(t *testing.T) {
+func TestRunCommandFirstDeploysTheComposeServiceThatItNames(t *testing.T) {
 	project := func(mode, password string) string {
 		return composeDir(t, "shop", service("db", `environment: {DB_PASSWORD: "${PW}"}, volumes: [data:/data]`)+service("cache", "")+
 			service("web", `depends_on: [db], ports: ["8080:80", {target: 25, published: 2525, mode: host}], environment: {MODE: `+mode+`}`)+

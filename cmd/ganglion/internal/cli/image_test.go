@@ -76,7 +76,7 @@ func pushed(t *testing.T, m *virtual.Mesh, archive, name, sent string) string {
 	return strings.TrimSpace(r.out)
 }
 
-func TestImageCommands(t *testing.T) {
+func TestImageSubcommandsPushAndListImagesAndRefuseBadInput(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 20}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "[]", "", "image list --json")

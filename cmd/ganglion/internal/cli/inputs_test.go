@@ -63,7 +63,7 @@ func TestHiddenFilesAreIgnored(t *testing.T) {
 	}
 }
 
-func TestInvisibleCharacterIsNamed(t *testing.T) {
+func TestParseErrorNamesAnInvisibleCharacter(t *testing.T) {
 	const text, named = "name =\u00a0\"h1\"\n", "U+00A0, a non-breaking space"
 	if r := (invocation{stdin: text}).run(t, "fmt", "-"); !strings.Contains(r.firstLine(), named) {
 		t.Errorf("fmt: %+v", r)
@@ -117,7 +117,7 @@ func TestLikelyMistakesAreWarnedOf(t *testing.T) {
 	})
 }
 
-func TestFileAndNumberSpellingsAreAccepted(t *testing.T) {
+func TestUppercaseHCLExtensionAndDecimalCountInJSONAreAccepted(t *testing.T) {
 	dir := t.TempDir()
 	for name, app := range map[string]string{"one.hcl": "one", "TWO.HCL": "two"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(`app "`+app+`" {`+"\nrun { command = [\"x\"] }\n}"), 0o600); err != nil {

@@ -172,7 +172,7 @@ func TestReadingWithoutAQuorumOnAHostThatDoesNotVote(t *testing.T) {
 	})
 }
 
-func TestReadingWithoutTheOnlyVoter(t *testing.T) {
+func TestReadCommandsShowLastStateAndRemedyWhenTheOnlyVoterIsLost(t *testing.T) {
 	withShop(t, 2, func(t *testing.T, m *virtual.Mesh) {
 		m.Host("h1").Crash()
 		virtual.Sleep(30 * time.Second)
@@ -185,7 +185,7 @@ func TestReadingWithoutTheOnlyVoter(t *testing.T) {
 	})
 }
 
-func TestLeaveWithoutALeader(t *testing.T) {
+func TestLeavingAMeshWithoutALeaderNeedsForceAndKeepsData(t *testing.T) {
 	withShop(t, 3, func(t *testing.T, m *virtual.Mesh) {
 		m.AwaitVoters(time.Minute, 3)
 		h1 := survivor{t, m.Host("h1")}

@@ -127,7 +127,7 @@ func (r *reader) follow(block string) string {
 		r.save(name[1], body)
 		return block
 	case strings.HasPrefix(block, "```console dev\n"):
-		return block // TestReadmeOnOneMachine types these against real agents
+		return block // TestReadmeCommandsForOneMachineGiveTheOutputShown types these against real agents
 	case language == "console":
 		for line := range strings.Lines(body) {
 			if command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ "); ok {

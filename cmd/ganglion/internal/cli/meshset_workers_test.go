@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSecretsOnWorkersAreWarnedOf(t *testing.T) {
+func TestApplyWarnsIfAnAppWithSecretsMayRunOnAWorker(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", "sesame", "secret set pw")

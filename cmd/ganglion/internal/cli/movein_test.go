@@ -218,7 +218,7 @@ func TestImportFromDocker(t *testing.T) {
 }
 
 // The engine fails after a whole archive, and then a container starts during the copy.
-func TestInterruptedDockerImportIsRepeated(t *testing.T) {
+func TestInterruptedDockerImportCompletesWhenRunAgain(t *testing.T) {
 	movingShop(t, func(e standIn) {
 		e.put("running", e.containers("web"))
 		for script, cause := range map[string]string{"echo disk broke >&2; exit 1": "docker cp: disk broke", "cd ../..; cp running containers": "docker stop web-1"} {

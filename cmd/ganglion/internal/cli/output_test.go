@@ -301,7 +301,7 @@ func TestStatusReasonsAreCutToTheTerminalWidth(t *testing.T) {
 }
 
 // A restart of a schedule waits for the run that it began, not for another.
-func TestRestartOfAScheduleReportsItsRunOutcome(t *testing.T) {
+func TestRestartOfAScheduledJobReportsTheOutcomeOfTheNewRun(t *testing.T) {
 	status := func(index uint64, outcome topology.RunOutcome, why string) topology.AppStatus {
 		st := web(topology.AppSteady, "v")
 		st.Kind, st.Last = "schedule", &topology.RunStatus{Outcome: outcome, Index: index, Why: why}

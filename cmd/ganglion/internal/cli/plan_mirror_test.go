@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestPlanStartsASingletonFromItsMirror(t *testing.T) {
+func TestHostLossPreviewSaysThatASingletonWouldStartFromItsMirror(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db := virtual.App("db", 1)

@@ -118,7 +118,7 @@ func TestComposeDeclaresSchedulesReflexesAndTheIngress(t *testing.T) {
 	}
 }
 
-func TestPruneWaitsForTheReplacementsErrorRateCheck(t *testing.T) {
+func TestPruneKeepsTheOldAppIfANewAppWithMaxErrorRateCrashes(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		const keys = "expose: [80], x-ganglion-route: {name: shop.test, tls: off}, x-ganglion: {update: {max_error_rate: 0.1}}"
 		expect(t, m, 0, "", "", "apply --detach "+composeDir(t, "shop", service("web", keys)))
@@ -144,7 +144,7 @@ func TestApplyWithPruneReplacesAServiceAndRollbackCannotRestoreIt(t *testing.T) 
 	})
 }
 
-func TestRollbackNamesAPrunedService(t *testing.T) {
+func TestProjectRollbackReportsThatAPrunedServiceCannotReturn(t *testing.T) {
 	for name, others := range map[string]string{"one app stays": "", "two apps stay": service("cache", "")} {
 		t.Run(name, func(t *testing.T) {
 			onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
@@ -254,7 +254,7 @@ func TestRenamingAServiceNeverGivesItsVolumeTwoWriters(t *testing.T) {
 	})
 }
 
-func TestMoveSaysHowFarTheMirrorsAreApart(t *testing.T) {
+func TestProjectFailoverReportsTheAgeDifferenceOfItsMirrors(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 3, Seed: 8, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		const volumes = "volumes: {data: {x-ganglion: {mirror: {every: 5s}}}, uploads: {x-ganglion: {mirror: {every: 1h}}}}\n"
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", dbOf("shop")+service("web", "depends_on: [db], volumes: [uploads:/up]")+volumes))

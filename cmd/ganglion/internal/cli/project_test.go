@@ -68,7 +68,7 @@ func wantApps(t *testing.T, m *virtual.Mesh, apps string) {
 	want(t, "apps", strings.Join(got, " "), apps)
 }
 
-func TestApplyOwnsTheDeclarationsOfItsProject(t *testing.T) {
+func TestApplyRefusesADeclarationThatBelongsToAnotherProject(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := func(name, service string) string {

@@ -144,7 +144,7 @@ func TestPipelineRollsBackAProjectWholeOrNotAtAll(t *testing.T) {
 	})
 }
 
-func TestTokenForAPartOfAProjectChangesNoneOfIt(t *testing.T) {
+func TestTokenForOneAppCannotChangeItsWholeProject(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 2, Seed: 6, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		shop := func(ofDB, ofWeb string) string {
 			return composeDir(t, "shop", dbOf(ofDB)+service("web", "volumes: [uploads:/up], environment: {WHO: "+ofWeb+"}")+"volumes: {data: {}, uploads: {}}\n")
@@ -268,7 +268,7 @@ func TestProjectCommandsWorkWithALeaderWithoutBatchSupport(t *testing.T) {
 }
 
 // The fake agent knows no batches, like a leader of an earlier release.
-func TestSequentialProjectCommandListsRemainingApps(t *testing.T) {
+func TestProjectCommandThatFailsMidwayListsDoneAndRemainingApps(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}, {App: "c", Set: "shop"}}})
 	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b"}, {Name: "c"}}})

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
 )
 
-func TestReferenceIsGenerated(t *testing.T) {
+func TestReferencePageMatchesTheCode(t *testing.T) {
 	var text strings.Builder
 	root := rootCommand(&cli{})
 	for _, group := range root.Groups() {

@@ -20,7 +20,7 @@ const copyZeroLeads = `app "db" {
   }
 }`
 
-func TestCommandsShowRolesAndTheirLoss(t *testing.T) {
+func TestCommandsShowWhichCopyIsPrimaryAndWhenNoneIs(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 50, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", copyZeroLeads, "apply -")

@@ -52,9 +52,9 @@ func TestShowPrintsDeclarationsThatApplyAccepts(t *testing.T) {
 	}
 }
 
-// TestUnknownRouteAdvisesAnUpgrade: if the agent does not know a request, the error names the remedy instead
+// TestCLIAdvisesAnUpgradeIfTheAgentLacksAnAPIEndpoint: if the agent does not know a request, the error names the remedy instead
 // of 404.
-func TestUnknownRouteAdvisesAnUpgrade(t *testing.T) {
+func TestCLIAdvisesAnUpgradeIfTheAgentLacksAnAPIEndpoint(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apps/web/scale", api.Errorf(api.CodeNotFound, `act on app web: no such action "scale"`))
 	for _, args := range [][]string{{"show", "web"}, {"scale", "web", "3"}} {

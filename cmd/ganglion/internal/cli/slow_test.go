@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
-func TestGraceAboveTheDeadlineIsAWarning(t *testing.T) {
+func TestCheckGraceLongerThanTheUpdateDeadlineCausesAWarning(t *testing.T) {
 	const warning = "warning: app.web.checks[0].grace: 5m is longer than update.deadline (2m)"
 	for settings, warns := range map[string]bool{
 		`check "tcp" { grace = "5m" }`:                                       true,

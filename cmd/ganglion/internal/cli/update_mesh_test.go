@@ -129,7 +129,7 @@ func TestRollbackAfterAMigrationSuggestsRemedies(t *testing.T) {
 	})
 }
 
-func TestRollbackOfAProject(t *testing.T) {
+func TestRollbackOfAProjectRevertsTheAppsOfItsLastUpdate(t *testing.T) {
 	intents := func(n, database string, webWorks bool) (in intent.Intents) {
 		for _, name := range []string{"db", "migrate", "web", "worker"} {
 			a := virtual.App("shop-"+name, 1)

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
-func TestVariablesDeployOneFileTwice(t *testing.T) {
+func TestOneHCLFileDeploysTwoAppsWithDifferentVariableValues(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 23}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		const file = "variable \"env\" {}\nvariable \"n\" { default = 1 }\n" +

@@ -74,9 +74,9 @@ func missingHosts() []missingHost {
 	}
 }
 
-// TestCommandsWithAHostMissing: with one host off, and then drained, every command ends soon
+// TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained: with one host off, and then drained, every command ends soon
 // after the possible work is done, with accurate output and exit code 0.
-func TestCommandsWithAHostMissing(t *testing.T) {
+func TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, tc := range missingHosts() {
 		t.Run(tc.name, func(t *testing.T) {
@@ -205,9 +205,9 @@ func expect(t *testing.T, m *virtual.Mesh, code int, text, stdin, line string) {
 	}
 }
 
-// TestPruneGuardsVolumes: a script needs --yes to prune an app with a volume, even before
+// TestPruningAnAppWithAVolumeNeedsConfirmation: a script needs --yes to prune an app with a volume, even before
 // the host has measured the data. It prunes other apps without.
-func TestPruneGuardsVolumes(t *testing.T) {
+func TestPruningAnAppWithAVolumeNeedsConfirmation(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 10}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db, web := virtual.App("db", 1), declared(t, virtual.App("web", 1), "1")

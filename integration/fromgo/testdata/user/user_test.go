@@ -43,7 +43,7 @@ const site = `app "site" {
   update { healthy_for = "200ms" }
 }`
 
-func TestDeploy(t *testing.T) {
+func TestGoClientDeploysAnImageAndASignedPackage(t *testing.T) {
 	t.Chdir(t.TempDir())
 	mesh, err := client.Connect(t.Context(), client.Config{})
 	u := user{t, mesh}

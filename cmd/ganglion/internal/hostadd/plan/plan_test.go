@@ -78,7 +78,7 @@ func TestParseConfig(t *testing.T) {
 	}
 }
 
-func TestWatchWaitsUntilHostsAreHealthy(t *testing.T) {
+func TestAddingHostsWaitsUntilTheyAreHealthy(t *testing.T) {
 	now := time.Unix(1000, 0)
 	w := HostHealthChecker{Names: []string{"b", "c"}, Changed: now}
 	hosts := []api.Host{{Name: "a", Role: "leader", Status: "alive"}, {Name: "b", Status: "alive"}, {Name: "c", Status: "joining"}}
