@@ -114,7 +114,7 @@ func holdVersion(t *testing.T, b *browser, h *rig.Host) {
 	}
 }
 
-func TestDashboardConfirmsARollbackThatDetachesFiles(t *testing.T) {
+func TestDashboardAsksBeforeARollbackHidesFilesFromAnApp(t *testing.T) {
 	t.Parallel()
 	agent, b := newSimulation(t, 3, 1), newBrowser(t)
 	b.open(startUI(t, at(agent.socket), "--write").url)

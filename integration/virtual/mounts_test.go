@@ -83,7 +83,7 @@ func TestMountNeedsAHostThatAllowsAndHasIt(t *testing.T) {
 }
 
 // A borrower runs on the files of a lender that has no copy, and not on missing ones.
-func TestSharedVolumeNeedsItsDataButNoRunningOwner(t *testing.T) {
+func TestAppMountsTheVolumeOfAStoppedAppUnlessItsFilesAreMissing(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		h := m.Hosts[0]

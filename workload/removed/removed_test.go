@@ -100,7 +100,7 @@ func TestSoftDeleteOfAllAppsAlsoKeepsDataOfUnknownCopies(t *testing.T) {
 }
 
 // The systemd driver names two places, which are one with the default data_dir.
-func TestDirectoryWithSeveralPathsIsListedOnce(t *testing.T) {
+func TestDeletedDataIsListedOnceIfASymlinkAlsoLeadsToIt(t *testing.T) {
 	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
 	if err := errors.Join(os.Symlink(data, link), os.MkdirAll(filepath.Join(data, dirName, "db", "0-"+time.Now().UTC().Format(timeLayout)), 0o700)); err != nil {
 		t.Fatal(err)
