@@ -228,7 +228,7 @@ images: deps
 
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
-	$(HEAVY) -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
+	$(HEAVY) -count=1 -v -run '^TestThreeComposeProjectsOfRealSoftwareRunSideBySide$$' -timeout 0 ./integration/projects -projects
 
 # WordPress moves in from dockerd, lives on three hosts and moves back; and volumes come from each engine.
 movein: deps deps-compose
@@ -238,7 +238,7 @@ movein: deps deps-compose
 # real mesh of three hosts with stand-in images, twice. TESTFLAGS may have -only PATTERN and -hosts N.
 compose: deps
 	$(HEAVY) -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
-	$(HEAVY) -count=1 -v -run '^TestProjects$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
+	$(HEAVY) -count=1 -v -run '^TestComposeProjectsRunAsDeclaredOrAreRefusedCleanly$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker: deps-docker

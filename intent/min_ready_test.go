@@ -27,7 +27,7 @@ func TestMinReadyIsValidated(t *testing.T) {
 	}
 }
 
-func TestRollbackToAClusteredVersionIsValid(t *testing.T) {
+func TestRollbackToPeerPortsIsValidWithAnyUpdateOrder(t *testing.T) {
 	for _, u := range []Update{{Strategy: StrategyBlueGreen}, {Order: OrderStartFirst}} {
 		now := App{Name: "db", Run: Run{Command: []string{"/bin/db"}}, Update: u}
 		if err := now.WithPortsOf(App{Ports: map[string]Port{"pg": {Peers: true}}}).Validate(); err != nil {

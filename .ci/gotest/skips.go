@@ -59,7 +59,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites", "takes hours: make endurance runs it"},
 	{"integration/https", "TestIngressFailsNoMoreRequestsThanNginxForRealAppServers", "takes minutes: make servers runs it"},
 	{"integration/install", "TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults", "takes minutes: make replicas runs it"},
-	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
+	{"integration/projects", "TestThreeComposeProjectsOfRealSoftwareRunSideBySide", "takes minutes: make projects runs it"},
 	{"integration/projects", "TestWordPressMigratesFromDockerAndBack", "takes minutes: make movein runs it"},
 	{"integration/projects", "TestVolumesAreImportedFromEachContainerEngine", "takes minutes: make movein runs it"},
 	{"integration/projects", "TestProjectLifecycleMatchesRealDockerCompose", "needs dockerd and docker compose: make life runs it"},

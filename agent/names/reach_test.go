@@ -38,7 +38,7 @@ func TestUnreadyCopiesServeOnlyWithoutAReadyOne(t *testing.T) {
 	}
 }
 
-func TestSharedNetworkNamespaceMergesDependencies(t *testing.T) {
+func TestAppInheritsTheDependenciesOfAppsInItsNetworkNamespace(t *testing.T) {
 	m := newMesh(t)
 	m.declare("db", nil)
 	m.declare("vpn", topologytest.OwnNetwork)

@@ -32,9 +32,9 @@ func software(t *testing.T) map[string]string {
 	}
 }
 
-// TestProjects runs three projects side by side, each with a service db: WordPress with MariaDB,
+// TestThreeComposeProjectsOfRealSoftwareRunSideBySide runs three projects side by side, each with a service db: WordPress with MariaDB,
 // nginx and php-fpm on a shared volume with PostgreSQL, and one that is built.
-func TestProjects(t *testing.T) {
+func TestThreeComposeProjectsOfRealSoftwareRunSideBySide(t *testing.T) {
 	archives := software(t)
 	t.Run("one host with systemd", func(t *testing.T) { runProjects(systemdMesh(t), archives) })
 	t.Run("three hosts", func(t *testing.T) { runProjects(processMesh(t, 3), archives) })

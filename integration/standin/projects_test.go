@@ -33,11 +33,11 @@ var (
 	hostCount   = flag.Int("hosts", 1, "the hosts of each mesh")
 )
 
-// TestProjects deploys each project on a mesh of its own. A project passes if its copies see what
+// TestComposeProjectsRunAsDeclaredOrAreRefusedCleanly deploys each project on a mesh of its own. A project passes if its copies see what
 // they would see under Docker, and a second apply changes nothing. It counts as prepared if it needs
 // a step on the hosts or in the mesh first. A refusal must name a line and change nothing. If the project has a
 // file REFUSED.txt, the refusal must contain that text; the projects in testdata need one to be refused.
-func TestProjects(t *testing.T) {
+func TestComposeProjectsRunAsDeclaredOrAreRefusedCleanly(t *testing.T) {
 	work := os.Getenv(privateRoot)
 	if work == "" {
 		dir, err := filepath.Abs(*projectsDir)

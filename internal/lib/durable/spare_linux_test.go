@@ -149,7 +149,7 @@ func TestFullDiskHandlingIgnoresAForeignDirectoryNamedSpare(t *testing.T) {
 
 // If the file system cannot reserve blocks, RemoveAndReserveSpace deletes the file, which may hold a
 // secret.
-func TestRecycleWithoutSpareFiles(t *testing.T) {
+func TestFileIsDeletedIfItsBlocksCannotBeKeptInReserve(t *testing.T) {
 	dir := mount(t, "ramfs", "")
 	if err := ReserveDiskSpace(dir); err != nil {
 		t.Fatal(err)
