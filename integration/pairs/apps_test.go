@@ -63,6 +63,8 @@ type shape struct {
 	project     bool // its apps are services of the project
 	onlyBorrows bool // the second app of the group has no volume of its own
 	handedOn    bool // the first app of the group was pruned, and stays without copies for its volume
+
+	noVerify bool // its backup has no verify block, which releases before 0.5 refuse
 }
 
 func drawShapes(rng *rand.Rand) (list []shape) {
@@ -153,7 +155,10 @@ func (s shape) apps() []intent.App {
 		data.Mirror = &intent.Mirror{Every: intent.Duration(mirrorEvery), Hosts: s.mirrors, LostAfter: intent.Duration(lostAfter)}
 	}
 	if s.backup {
-		data.Backup = &intent.Backup{To: target, Files: s.files, Verify: &intent.Verify{Schedule: "@yearly", FilesOnly: true}}
+		data.Backup = &intent.Backup{To: target, Files: s.files}
+	}
+	if s.backup && !s.noVerify {
+		data.Backup.Verify = &intent.Verify{Schedule: "@yearly", FilesOnly: true}
 	}
 	if s.dump {
 		data.Backup.Dump = &intent.Dump{Command: []string{ledger.Dump}, Restore: []string{ledger.Load}}

@@ -23,7 +23,7 @@ func upgradeKeepsTheRightCopy(t *testing.T, earlier string) {
 			t.Parallel()
 			const copy = "single/0"
 			w := newRealWorld(t, earlier)
-			h := begin(t, w, w.book, rand.New(rand.NewPCG(1, 0)), []shape{{kind: singleton, mirrors: 2, backup: true}})
+			h := begin(t, w, w.book, rand.New(rand.NewPCG(1, 0)), []shape{{kind: singleton, mirrors: 2, backup: true, noVerify: true}})
 			must(t, h.backUp("single", patience))
 			home, holders, other := h.roles(copy)
 			w.upgrade(h, holders[0])
