@@ -61,7 +61,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 				st.Copies[i].Why += hint
 				st.Copies[i].DataWait = sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)) + hint
 			}
-			// The host's own message lacks remedies, because only the leader knows which other hosts have data to restore from.
+			// Replace the host's message, because only the leader knows which other hosts have data to restore from.
 			if data.Missing && cs.State == topology.CopyFailed {
 				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, home, home.Host).String()
 				st.Copies[i].Why = missingDataReason(home) + st.Copies[i].Remedies
