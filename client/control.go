@@ -133,14 +133,15 @@ func rolloutOnHoldVerdict(st AppStatus) progressVerdict {
 
 // startFailure returns an error if a copy that was to start has failed.
 func (a controlAction) startFailure(st AppStatus) error {
+	// While several copies are replaced one by one, a failed copy may just be awaiting its turn.
+	mayAwaitTurn := a.copy == "" && len(st.Copies) > 1 && (a.verb == Restart || st.State == topology.AppRolling)
+
 	for _, cp := range st.Copies {
 		switch {
 		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
 			return rolloutOnHoldVerdict(st).fail
-		// Treat a failed copy as final only if the command affects no other copy. In a rolling restart, it may just be
-		// awaiting its turn.
-		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1):
+		case cp.State == topology.CopyFailed && !mayAwaitTurn:
 			return failedVerdict(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
 		}
 	}

@@ -83,3 +83,31 @@ func TestProgressNamesEachFetchingHost(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+// A copy that has failed for good ends the wait, unless a rollout may still replace it.
+func TestStartFailsIfOneOfSeveralCopiesCannotRun(t *testing.T) {
+	for _, tc := range []struct {
+		verb  Verb
+		copy  string
+		state topology.AppState
+		fails bool
+	}{
+		{Start, "", topology.AppDegraded, true},
+		{Start, "", topology.AppPending, true},
+		{Start, "", topology.AppRolling, false},
+		{Restart, "", topology.AppPending, false},
+		{Restart, "", topology.AppRolling, false},
+		{Start, "db/1", topology.AppRolling, true},
+		{Start, "db/0", topology.AppDegraded, false},
+	} {
+		st := topology.AppStatus{App: "db", Version: "v1", State: tc.state, Copies: []topology.CopyStatus{
+			{ID: "db/0", Host: "h1", Version: "v1", State: topology.CopyRunning, Ready: true},
+			{ID: "db/1", Host: "h2", Version: "v1", State: topology.CopyFailed, Why: "its volume is missing"},
+		}}
+		v := controlAction{verb: tc.verb, app: "db", copy: tc.copy}.judgeCompletion(t.Context(), []AppStatus{st})
+		failed := v.done && v.shortfall != nil && strings.Contains(v.shortfall.Error(), "db cannot run: db/1 on h2")
+		if failed != tc.fails {
+			t.Errorf("%s %q while the app is %s: %+v", tc.verb, tc.copy, tc.state, v)
+		}
+	}
+}
