@@ -13,6 +13,7 @@ type nomad struct{ *cluster }
 const nomadPort = 4646
 
 // nomadConfig keeps the agent from asking the metadata services of clouds, Consul, Vault and its maker.
+// A server that was lost needs retry_join to return, because the others forget it.
 const nomadConfig = `data_dir = "/var/lib/nomad"
 disable_update_check = true
 advertise {
@@ -27,7 +28,8 @@ consul {
 }
 server {
   enabled          = true
-  bootstrap_expect = %d
+  bootstrap_expect = %[2]d
+  server_join { retry_join = [%[3]s] }
 }
 client {
   enabled           = true
@@ -107,7 +109,11 @@ func (n nomad) install(h *host) string {
 	swarm(n).install(h)
 	h.CopyIn(n.b, *nomadBin, "/usr/bin/nomad", 0o755)
 	h.rewrite("nomad")
-	h.write("/etc/nomad.hcl", fmt.Sprintf(nomadConfig, h.link.Addr, hostCount))
+	var servers []string
+	for _, server := range n.hosts {
+		servers = append(servers, fmt.Sprintf("%q", server.link.Addr))
+	}
+	h.write("/etc/nomad.hcl", fmt.Sprintf(nomadConfig, h.link.Addr, hostCount, strings.Join(servers, ", ")))
 	h.write("/etc/systemd/system/nomad.service", nomadUnit)
 	return "nomad"
 }
