@@ -27,8 +27,8 @@ var seededBugs = []mutanttest.Bug{
 	},
 	{Name: "the gate is not looked at", File: "reflexes/safeguards.go", Old: "case inputs.GateShut && !inst.isExemptFromMeshHealthChecks():", New: "case false:"},
 	{
-		Name: "nobody listens before what reaches further", File: "reflexes/safeguards.go",
-		Old: " || step.op.class == ClassB && !alone && now < inst.shared.wantedSince+announcementWait {", New: " {",
+		Name: "a mesh-wide action does not wait to hear from other hosts", File: "reflexes/safeguards.go",
+		Old: "step.op.class == ClassB && !alone &&", New: "false && !alone &&",
 	},
 	{Name: "no leader is needed", File: "reflexes/safeguards.go", Old: "	return ReasonDeadMan\n", New: "	return ReasonNone\n"},
 	{Name: "no token is needed", File: "reflexes/safeguards.go", Old: "\tcase inputs.Permitted:", New: "\tcase inputs.Permitted, inputs.NoToken:"},
