@@ -24,10 +24,12 @@ import (
 var compose = flag.String("compose", "", "compare the life of a project with that under this docker-compose, as make life does")
 
 // differences has the observations in which a project may differ from one under Docker, each with
-// words of docs/reference/compose.md and of the output of apply. A key is "STEP: OBSERVATION".
-var differences = map[string]struct{ page, apply string }{
-	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {"and no longer to your directory", "writes will not reach ./backups, ./settings.json, ./site"},
-	`restart: file /outside`:                                    {"delete the files outside of volumes", "delete the files outside of volumes"},
+// words of docs/reference/compose.md and of the output of apply or plan. A key is "STEP: OBSERVATION".
+var differences = map[string]struct{ page, apply, plan string }{
+	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {
+		page: "and no longer to your directory", apply: "writes will not reach ./backups, ./settings.json, ./site",
+	},
+	`restart: file /outside`: {page: "delete the files outside of volumes", plan: "delete the files outside of volumes"},
 }
 
 func TestDifferencesFromComposeAreDocumented(t *testing.T) {
@@ -73,6 +75,8 @@ func TestProjectLifecycleMatchesRealDockerCompose(t *testing.T) {
 			l.registry.Push(t, archive, name)
 		}
 	}
+	planned := ours.plan()
+
 	seen := map[string]bool{}
 	for _, step := range []struct {
 		name string
@@ -115,7 +119,7 @@ func TestProjectLifecycleMatchesRealDockerCompose(t *testing.T) {
 			known := theirs.facts[key] == ours.facts[key]
 			for keys, words := range differences {
 				if !known && regexp.MustCompile("^("+keys+")$").MatchString(step.name+": "+key) {
-					known, seen[keys] = strings.Contains(ours.said, words.apply), true
+					known, seen[keys] = strings.Contains(ours.said, words.apply) && strings.Contains(planned, words.plan), true
 				}
 			}
 			if !known {
@@ -187,6 +191,17 @@ func (l *life) attempt(stdin, verb string, args ...string) (string, error) {
 		err = fmt.Errorf("%s: %w: %s%s", cmd, err, out, errs.String())
 	}
 	return string(out), err
+}
+
+// plan returns the output of ganglion's plan, which exits with 2 because the project is new.
+func (l *life) plan() string {
+	cmd := l.command(l.t.Context(), "plan", "compose.yaml")
+	cmd.Dir = l.dir
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != 2 {
+		l.t.Fatalf("%s: %v: %s", cmd, err, out)
+	}
+	return string(out)
 }
 
 func (l *life) do(stdin, verb string, args ...string) string {
