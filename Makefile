@@ -222,9 +222,9 @@ dumps: deps deps-dumps
 	$(HEAVY) -count=1 -v -run '^TestDocumentedMariaDBDumpRecipeBacksUpAndRestores$$' -timeout 0 ./integration -mariadb
 	$(HEAVY) -count=1 -v -run '^TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost$$' -timeout 0 ./integration -dump-mb 10240
 
-# All nine container images, with both drivers; make test-all runs five of them.
+# All nine container images, with both drivers; make test-all runs five of them. The target releases has the skipped test.
 images: deps
-	$(HEAVY) -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
+	$(HEAVY) -count=1 -p=1 -v -run '^TestImages' -skip OfAnEarlierRelease -timeout 0 ./integration ./integration/nspawn -all-images
 
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
