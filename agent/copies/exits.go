@@ -74,18 +74,16 @@ func (r *runner) releaseExitRecord() {
 	}
 }
 
-// resourceReleaser lets the driver free the resources of a job that is done, has failed or is stopped, and of a container
+// resourceReleaser lets the driver free the resources of a job that is done, has failed or is stopped, and of any copy
 // that leaves the host. It belongs to the runner's goroutine.
 type resourceReleaser struct {
 	cfg      *Config
 	released bool // the job's resources have been released since its last run
-	ranImage bool // the copy has run an image
 }
 
 // releaseIfFinished lets the driver free a job's resources, once each time that the job finishes, fails or is stopped.
 func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload.Spec, st workload.Status) {
 	wasReleased := r.released
-	r.ranImage = r.ranImage || spec.Container != nil
 	r.released = spec.Once && (st.State == workload.StateStopped || st.State == workload.StateFailed) ||
 		spec.MayEnd && st.State == workload.StateStopped && st.Completed == st.Generation
 	if d, ok := r.cfg.Driver.(workload.RestartCacheReleaser); ok && r.released && !wasReleased {
@@ -95,12 +93,12 @@ func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload
 	}
 }
 
-// releaseImage frees the mounts and temporary files of a container that is no longer assigned to this host. Call it before
-// the runner unregisters from the Manager. After that, a new runner could start the same copy and need those files.
-func (r *resourceReleaser) releaseImage(ctx context.Context, id workload.CopyID) {
-	if d, ok := r.cfg.Driver.(workload.RestartCacheReleaser); ok && r.ranImage {
+// releaseUnassigned frees the descriptors, mounts and temporary files of a copy that is no longer assigned to this host. Call it
+// before the runner unregisters from the Manager. After that, a new runner could start the same copy and need them.
+func (r *resourceReleaser) releaseUnassigned(ctx context.Context, id workload.CopyID) {
+	if d, ok := r.cfg.Driver.(workload.RestartCacheReleaser); ok {
 		if err := d.Release(ctx, id); err != nil {
-			r.cfg.Logger.Warn("release the image of a copy", "copy", id.String(), "error", err)
+			r.cfg.Logger.Warn("release a copy that has left", "copy", id.String(), "error", err)
 		}
 	}
 }

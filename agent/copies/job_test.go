@@ -64,3 +64,26 @@ func TestJobResourcesAreReleasedOnlyAfterTheLastRetryOfARun(t *testing.T) {
 		}
 	})
 }
+
+// The driver holds descriptors for each copy that it has started, also for one without an image.
+func TestResourcesOfACopyAreReleasedWhenItLeavesTheHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		d := &releasing{Driver: r.cfg.Driver}
+		r.cfg.Driver = d
+		r.boot()
+		defer r.kill()
+
+		r.set(assign("web", 0, 7))
+		pass(time.Minute)
+		if n := d.calls.Load(); n != 0 {
+			t.Fatalf("%d releases while the copy runs", n)
+		}
+
+		r.set()
+		pass(time.Minute)
+		if n := d.calls.Load(); n != 1 {
+			t.Errorf("%d releases after the copy has left, want 1", n)
+		}
+	})
+}

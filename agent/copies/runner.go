@@ -93,7 +93,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	if main != nil {
 		inst := main.Instance()
-		r.releaser.ranImage, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
+		r.checks.binds = inst.Spec.Binds
 		r.net.setClaim(networkOwnershipOf(inst.Spec, m.nets[main]), inst.Spec.Version)
 		r.published = publishedRunnerState{
 			version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{
@@ -184,7 +184,7 @@ func (r *runner) run(ctx context.Context) {
 		}
 		r.net.release()
 		r.removeFiles()
-		if r.releaser.releaseImage(ctx, r.id); r.m.retireRunner(r) {
+		if r.releaser.releaseUnassigned(ctx, r.id); r.m.retireRunner(r) {
 			r.releaseExitRecord()
 			return
 		}
