@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -54,28 +55,70 @@ type failure struct {
 // control does the work of a request without the mesh: it writes a file on the leader's disk. While that
 // is slow, the test machine stands still, and a timeout says nothing about the mesh.
 type control struct {
-	mu     sync.Mutex
-	stalls [][2]time.Time
+	mu        sync.Mutex
+	lastWrite time.Time
+	ended     []stall
 }
 
+type stall struct{ begun, ended time.Time }
+
 func (c *control) run(ctx context.Context, file string) {
-	for last, tick := time.Now(), time.Tick(streamEvery); ctx.Err() == nil; last = time.Now() {
-		<-tick
+	for tick := time.Tick(streamEvery); ctx.Err() == nil; <-tick {
 		os.WriteFile(file, make([]byte, 8<<10), 0o600)
-		if os.Remove(file); time.Since(last) > streamTimeout/2 {
-			c.mu.Lock()
-			c.stalls = append(c.stalls, [2]time.Time{last, time.Now()})
-			c.mu.Unlock()
-		}
+		os.Remove(file)
+		c.wrote(time.Now())
 	}
 }
 
-func (c *control) excuses(f failure) bool {
+func (c *control) wrote(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return os.IsTimeout(f.cause) && slices.ContainsFunc(c.stalls, func(stall [2]time.Time) bool {
-		return f.begun.Before(stall[1]) && f.begun.Add(streamTimeout).After(stall[0])
+	c.ended, c.lastWrite = append(c.ended, c.current(now)...), now
+}
+
+// stalls includes a stall that has not ended: requests time out before the write returns.
+func (c *control) stalls(now time.Time) []stall {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Concat(c.ended, c.current(now))
+}
+
+// current returns the stall since the last write, if there is one.
+func (c *control) current(now time.Time) []stall {
+	if c.lastWrite.IsZero() || now.Sub(c.lastWrite) <= streamTimeout/2 {
+		return nil
+	}
+	return []stall{{c.lastWrite, now}}
+}
+
+func (c *control) excuses(f failure, now time.Time) bool {
+	return os.IsTimeout(f.cause) && slices.ContainsFunc(c.stalls(now), func(s stall) bool {
+		return f.begun.Before(s.ended) && f.begun.Add(streamTimeout).After(s.begun)
 	})
+}
+
+func TestOnlyTimeoutsDuringAStallOfTheMachineAreExcused(t *testing.T) {
+	start := time.Now()
+	at := func(second int) time.Time { return start.Add(time.Duration(second) * time.Second) }
+	timeout := func(second int) failure { return failure{at(second), os.ErrDeadlineExceeded} }
+	var c control
+	for second := range 11 {
+		c.wrote(at(second))
+	}
+
+	if c.excuses(timeout(7), at(11)) {
+		t.Error("a timeout without a stall is excused")
+	}
+	if !c.excuses(timeout(11), at(14)) {
+		t.Error("a timeout is not excused while the stall lasts")
+	}
+	c.wrote(at(15))
+	if !c.excuses(timeout(11), at(15)) {
+		t.Error("a timeout is not excused after the stall has ended")
+	}
+	if c.excuses(timeout(5), at(15)) || c.excuses(failure{at(11), errors.New("502 Bad Gateway")}, at(15)) {
+		t.Error("a stall excuses an earlier timeout, or a wrong answer")
+	}
 }
 
 func (s *stream) String() string { return fmt.Sprintf("%s by the %s of %s", s.app, s.by, s.at.Name) }
@@ -154,7 +197,7 @@ func (s *stream) lastFailure() (begun time.Time, cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.failures {
-		if f.begun.After(begun) && !s.control.excuses(f) {
+		if f.begun.After(begun) && !s.control.excuses(f, time.Now()) {
 			begun, cause = f.begun, f.cause
 		}
 	}

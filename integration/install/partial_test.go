@@ -257,10 +257,8 @@ func (w *ward) judgeRequests(begun time.Time, harms []harm) {
 			slowest = max(slowest, took)
 		}
 	}
-	w.control.mu.Lock()
-	defer w.control.mu.Unlock()
 	w.Logf("the machine has stalled %d times; %d of %d streams could be served; the last request failed after %v",
-		len(w.control.stalls), judged, len(w.streams), slowest.Round(100*time.Millisecond))
+		len(w.control.stalls(time.Now())), judged, len(w.streams), slowest.Round(100*time.Millisecond))
 }
 
 // canServe reports whether a stream has a way to a copy that works. After a single fault of its host,
@@ -335,7 +333,7 @@ func (w *ward) judgeReturn() {
 	}
 	for _, s := range w.streams {
 		if last, cause := s.lastFailure(); last.After(returned) {
-			w.Errorf("%s fails after the return: %v", s, cause)
+			w.Errorf("%s fails %v after the return: %v", s, last.Sub(returned).Round(100*time.Millisecond), cause)
 		}
 	}
 }
