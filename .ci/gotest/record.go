@@ -45,7 +45,7 @@ func (q *quickResults) add(dir string, e event, said string) {
 
 // whatIsLeft names what the full tier adds.
 func (q *quickResults) whatIsLeft() string {
-	return fmt.Sprintf(`make test-all adds, in about an hour and best as root on Debian:
+	return fmt.Sprintf(`make test-all adds, in about 40 minutes and best as root on Debian:
   - the %d skipped tests that are slow or timed, or need root, outside programs or the last release:
     real hosts with systemd, containers, the ingress, backups, the packages
   - all seeds and cases of %d tests that ran in part
