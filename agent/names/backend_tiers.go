@@ -14,7 +14,8 @@ type backendTier int
 
 const (
 	inService backendTier = iota
-	avoided               // the copy's host is cordoned, or the network path to it has only just recovered
+	cordoned              // the copy's host is cordoned; bestBackends counts the copy as in service or as avoided
+	avoided               // the network path to the copy has only just recovered
 	withdrawn             // an update is about to stop the copy
 	doubtful              // the copy's checks have not passed lately, its state is unknown, or large packets do not reach it
 	unreachable
@@ -32,7 +33,7 @@ func (l LocalHostState) rankBackend(c Copy, addr netip.AddrPort, routesByRole bo
 	// A host that is cordoned as unreachable does not avoid its own copies, because they may be the only ones that it can
 	// reach.
 	cordon := l.Cordons[c.Host]
-	cordoned := cordon != "" && (!isLocal || cordon != topology.CordonUnreachable)
+	underCordon := cordon != "" && (!isLocal || cordon != topology.CordonUnreachable)
 
 	switch {
 	case !isLocal && l.Down(c.Host):
@@ -47,8 +48,10 @@ func (l LocalHostState) rankBackend(c Copy, addr netip.AddrPort, routesByRole bo
 		return inService
 	// Avoid a host whose connectivity has only just recovered. A single port that has just recovered is not avoided, because
 	// the app may merely have been busy.
-	case cordoned, path == reach.PathReturning, path == reach.PathFlapping:
+	case path == reach.PathReturning, path == reach.PathFlapping:
 		return avoided
+	case underCordon:
+		return cordoned
 	}
 	return inService
 }

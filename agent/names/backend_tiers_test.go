@@ -117,6 +117,31 @@ func TestCordonedHostsKeepTheirTrafficIfTheyRunMostCopies(t *testing.T) {
 	}
 }
 
+func TestUnsteadyPathDoesNotCountAsACordon(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h1", "h2", "h3")
+	m.declare("wide", nil, "h1", "h2", "h3", "h3", "h3")
+	table, o := Build(m.state, m.reports("h1", "h2", "h3"), Table{}), observer("h9", Reported{})
+	hostsOf := func(app string) (hosts []string) {
+		s, _ := table.View(o).Service(app)
+		for _, b := range s.Ports[0].Backends {
+			hosts = append(hosts, b.Host)
+		}
+		return hosts
+	}
+
+	o.Cordons = map[string]topology.Cordon{"h3": topology.CordonDisk}
+	for _, state := range []reach.PathState{reach.PathSilent, reach.PathReturning, reach.PathFlapping} {
+		o.Paths = map[reach.Path]reach.PathState{{Host: "h2"}: state}
+		if got := hostsOf("web"); !slices.Equal(got, []string{"h1"}) {
+			t.Errorf("a %s path beside a cordon of one copy: the traffic goes to %v", state, got)
+		}
+		if got := hostsOf("wide"); !slices.Equal(got, []string{"h1", "h3", "h3", "h3"}) {
+			t.Errorf("a %s path beside a cordon of most copies: the traffic goes to %v", state, got)
+		}
+	}
+}
+
 // Two overloaded copies lose more requests than a third one that does not answer.
 func TestSuspectBackendKeepsTrafficIfOthersAreBusy(t *testing.T) {
 	m := newMesh(t)

@@ -254,7 +254,7 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
-	busy, cordoned := false, false
+	busy := false
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
@@ -262,18 +262,21 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 		s := l.rankBackend(c, b.Addr, p.Selected)
 		busy = busy || c.Busy && s == inService
-		cordoned = cordoned || s == avoided && l.Cordons[c.Host] != ""
 		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
 
 	// A diversion must not overload the other copies. Checks show that too late if a cordon covers most of them.
-	if busy || cordoned && len(byTier[avoided]) > len(ready)/2 {
-		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
+	merge := func(from, into backendTier) { byTier[into], byTier[from] = append(byTier[into], byTier[from]...), nil }
+	if len(byTier[cordoned]) > len(ready)/2 {
+		merge(cordoned, inService)
+	} else {
+		merge(cordoned, avoided)
 	}
 	if busy {
-		byTier[inService], byTier[doubtful] = append(byTier[inService], byTier[doubtful]...), nil
+		merge(avoided, inService)
+		merge(doubtful, inService)
 	}
 
 	rank := backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
