@@ -295,19 +295,32 @@ func (m *mix) checkCommands() {
 	rig.Await(m.t, func() error { return m.hasTold(m.r.Hosts[0]) })
 }
 
+// checkHostsOn wants all hosts alive and without a note. Two restarts in a row can meet two probes of a port, which then
+// counts as closed until the next probe. So that note alone may take time to end.
+func (m *mix) checkHostsOn(h *rig.Host) {
+	m.t.Helper()
+	closedPort := func(x api.Host) bool { return strings.Contains(x.Note, "cannot be reached at port") }
+	unwell := func(x api.Host) bool { // other tests may fill the machine
+		return x.Status != "alive" || x.Note != "" && !closedPort(x) && !strings.HasPrefix(x.Note, "its agent lacks CPU time")
+	}
+	rig.Await(m.t, func() error {
+		var hosts []api.Host
+		if err := json.Unmarshal([]byte(h.Must("hosts", "-o", "json")), &hosts); err != nil || len(hosts) != 3 || slices.ContainsFunc(hosts, unwell) {
+			m.t.Errorf("%s: hosts are %+v, %v", h.Name, hosts, err)
+		} else if i := slices.IndexFunc(hosts, closedPort); i >= 0 {
+			return fmt.Errorf("%s: %s", h.Name, hosts[i].Note)
+		}
+		return nil
+	})
+}
+
 func (m *mix) checkCommandsOn(h *rig.Host) {
 	m.t.Helper()
 	if out := h.Must("status"); !strings.Contains(out, "packed") {
 		m.t.Errorf("%s: status prints %s", h.Name, out)
 	}
 
-	var hosts []api.Host
-	unwell := func(x api.Host) bool { // other tests may fill the machine
-		return x.Status != "alive" || x.Note != "" && !strings.HasPrefix(x.Note, "its agent lacks CPU time")
-	}
-	if err := json.Unmarshal([]byte(h.Must("hosts", "-o", "json")), &hosts); err != nil || len(hosts) != 3 || slices.ContainsFunc(hosts, unwell) {
-		m.t.Errorf("%s: hosts are %+v, %v", h.Name, hosts, err)
-	}
+	m.checkHostsOn(h)
 	if out, errs, code := h.CLI("plan", m.file); code != 0 {
 		m.t.Errorf("%s: what runs would be changed: exit %d: %s%s", h.Name, code, out, errs)
 	}
