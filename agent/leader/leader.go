@@ -387,7 +387,15 @@ func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, st
 var errFreezeChanged = errors.New("the freeze has changed")
 
 // Leading reports whether this host leads and has passed its Raft barrier, so that its observations are valid.
-func (l *Leader) Leading() bool { return l.leadingTerm.Load() != 0 }
+func (l *Leader) Leading() bool {
+	term := l.leadingTerm.Load()
+	if term == 0 {
+		return false
+	}
+	// Ask Raft too: the leader's loop cannot end its term while it is blocked in a write to a hung disk.
+	node := l.cfg.Mesh.Raft.Node()
+	return node != nil && node.Term() == term
+}
 
 // Decision returns the last decision of this term, nil before the first.
 func (l *Leader) Decision() *planner.Decision { return l.lastDecision.Load() }

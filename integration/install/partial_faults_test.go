@@ -58,6 +58,14 @@ var noInbound = partialFault{name: "no inbound connections", kind: ofNetwork, ca
 	}
 }}
 
+var hungDisk = partialFault{name: "disk hangs", kind: ofDisk, cause: func(w *ward, on, _ *host) harm {
+	w.sh("fsfreeze --freeze $0", on.DiskPath())
+	thaw := sync.OnceFunc(func() { w.sh("fsfreeze --unfreeze $0", on.DiskPath()) })
+	w.Cleanup(thaw)
+	on.try("pkill", "-KILL", "-f", "fragile lon[e]") // only one host has it
+	return diskHarm(on, "disk hangs", thaw)
+}}
+
 var partialFaults = []partialFault{
 	{name: "cut between followers", kind: ofNetwork, cause: func(w *ward, on, beside *host) harm { return w.cut(on, beside, true) }},
 	{name: "cut from the leader", kind: ofNetwork, cause: func(w *ward, on, _ *host) harm { return w.cut(on, w.leader, true) }},
@@ -72,13 +80,7 @@ var partialFaults = []partialFault{
 	}},
 	{name: "flapping link", kind: ofNetwork, cause: (*ward).flap},
 
-	{name: "disk hangs", kind: ofDisk, cause: func(w *ward, on, _ *host) harm {
-		w.sh("fsfreeze --freeze $0", on.DiskPath())
-		thaw := sync.OnceFunc(func() { w.sh("fsfreeze --unfreeze $0", on.DiskPath()) })
-		w.Cleanup(thaw)
-		on.try("pkill", "-KILL", "-f", "fragile lon[e]") // only the victim has one
-		return diskHarm(on, "disk hangs", thaw)
-	}},
+	hungDisk,
 	{name: "disk read-only", kind: ofDisk, cause: func(w *ward, on, _ *host) harm {
 		w.sh(`sync -f $0; mount -o remount,errors=remount-ro $0; echo test >/sys/fs/ext4/$(basename $(findmnt -no SOURCE $0))/trigger_fs_error`, on.DiskPath())
 		return diskHarm(on, "read-only", func() { // only a new mount ends that state

@@ -83,6 +83,35 @@ func TestHalfBrokenHostIsHealed(t *testing.T) {
 	openWard(t, "half").suffer(noInbound)
 }
 
+// The old leader stays blocked in a write. Only its reports can tell the new leader that lone fails and that bare does not.
+func TestOnlyTheBrokenCopyLeavesALeaderWhoseDiskHangs(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	w := openWard(t, "hung")
+	w.ganglion("move", "lone", w.leader.Name)
+	w.admin = w.other
+	loneRunsElsewhere := func() bool { return w.other.running("fragile lon[e]")+w.victim.running("fragile lon[e]") != "" }
+	w.admin.await(func() error { return errorIf(loneRunsElsewhere(), "the former copy of lone still runs") })
+	defer hungDisk.cause(w, w.leader, w.other).repair()
+
+	waittest.Within(t, 2*time.Minute, "lone starts on another host", func() error {
+		time.Sleep(time.Second) // each command costs the hosts CPU time
+		return errorIf(!loneRunsElsewhere(), "it does not run")
+	})
+	w.admin.await(func() error {
+		var hosts []api.Host
+		out, err := w.admin.try("ganglion", "hosts", "-o", "json")
+		if err := errors.Join(err, json.Unmarshal([]byte(out), &hosts)); err != nil {
+			return err
+		}
+		return errorIf(slices.ContainsFunc(hosts, func(h api.Host) bool { return !h.Reporting }), "a host does not report: "+out)
+	})
+	for _, h := range w.hosts {
+		if running := h.running("fragile bar[e]"); strings.Count(running, " bare ") != 1 {
+			t.Errorf("%s runs %q, want its one copy of bare", h.Name, running)
+		}
+	}
+}
+
 // Each fault meets a mesh of its own, alone and in pairs. GANGLION_TEST_SEED draws the pairs.
 func TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies(t *testing.T) {
 	if *partialPairs < 0 {
