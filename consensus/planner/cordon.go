@@ -99,8 +99,10 @@ func (c *copyPlan) timeUntilCordonMove() time.Duration {
 		return 0
 	case c.host.cordon == topology.CordonDiskFull && (c.obs.Ready || obs.Unmeasured):
 		return forever // the copy may be what has filled the disk
-	case !obs.HasRecentReport() && obs.Alive && c.host.hasDiskCordon() && c.reportCurrent && c.obs.Ready:
-		return max(grace-obs.ReportAge, cordonMoveDelay-obs.CordonedFor) // the host runs, so the copy is presumed to work as last reported
+	case !obs.HasRecentReport() && obs.Alive && c.host.hasDiskCordon() && (!obs.Reported || c.reportCurrent && c.obs.Ready):
+		// The host runs, so the copy is presumed to work as last reported. A new leader may have no report at all, because a
+		// leader with a broken disk gives up its role.
+		return max(grace-obs.ReportAge, cordonMoveDelay-obs.CordonedFor)
 	case !obs.HasRecentReport():
 		return grace - obs.ReportAge
 	case !c.reportCurrent:

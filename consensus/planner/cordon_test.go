@@ -98,6 +98,7 @@ func TestCopyLeavesACordonedHostDependingOnCauseAndDuration(t *testing.T) {
 		since, unready     time.Duration
 		silent             time.Duration
 		missed, unmeasured bool
+		newLeader          bool // it has no report of the host
 		leaves             bool
 	}{
 		"a rule":                         {cause: CordonRule, leaves: true},
@@ -108,6 +109,8 @@ func TestCopyLeavesACordonedHostDependingOnCauseAndDuration(t *testing.T) {
 		"a broken disk, no reports":      {cause: CordonDisk, since: time.Minute, silent: time.Minute},
 		"the same, for long":             {cause: CordonDisk, since: cordonMoveDelay, silent: time.Minute, leaves: true},
 		"the same, last seen unready":    {cause: CordonDisk, since: time.Minute, silent: time.Minute, unready: time.Second, leaves: true},
+		"the same, a new leader":         {cause: CordonDisk, since: time.Minute, silent: time.Minute, newLeader: true},
+		"a new leader, for long":         {cause: CordonDisk, since: cordonMoveDelay, silent: time.Minute, newLeader: true, leaves: true},
 		"a full disk":                    {cause: CordonDiskFull, since: time.Hour},
 		"a full disk, unready":           {cause: CordonDiskFull, unready: grace, leaves: true},
 		"a full disk, not measured":      {cause: CordonDiskFull, since: time.Hour, unready: time.Hour, unmeasured: true},
@@ -121,6 +124,9 @@ func TestCopyLeavesACordonedHostDependingOnCauseAndDuration(t *testing.T) {
 			report := o.Copies[CopyKey{App: "web"}]
 			report.Ready, report.UnreadyFor = c.unready == 0, c.unready
 			o.Copies[CopyKey{App: "web"}] = report
+			if c.newLeader {
+				o.Reported, o.Copies = false, nil
+			}
 		})
 		observe(obs, "h2", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h1", Link: !c.missed}} })
 		if d := Decide(w.State, obs); (len(acts(d)) > 0) != c.leaves {

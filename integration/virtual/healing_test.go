@@ -145,6 +145,7 @@ func TestSelfHealingDoesNoMoreHarmThanTheFaultInKnownRiskyCases(t *testing.T) {
 		"a cordon and an uneven load":      drawHealingHistory(6068),
 		"a cordon of most copies":          drawHealingHistory(155),
 		"a cordon and clients that retry":  drawHealingHistory(51),
+		"a cordon of a silent old leader":  drawHealingHistory(4282963911),
 	} {
 		t.Run(name, func(t *testing.T) {
 			with, without := compareHealing(t, h, 1, false)
