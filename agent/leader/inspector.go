@@ -39,6 +39,7 @@ type Inspector struct {
 	busy      atomic.Bool
 	lastRound time.Time
 	leaving   map[string]bool // the hosts out of service whose apps the last round has covered
+	answered  map[string]bool // the same for the last round that has ended
 
 	mu      sync.Mutex
 	answers map[question]answer
@@ -166,33 +167,60 @@ func (i *Inspector) observe(obs *topology.Observations) {
 	obs.Lacks = i.lacks
 }
 
+// beginTerm makes the next poll ask again, because the answers may have gone to another leader.
+func (i *Inspector) beginTerm() { i.lastRound, i.leaving, i.answered = time.Time{}, nil, nil }
+
 // poll starts a round of questions in the background, if one is due or another host has gone out of service. The caller must
 // wait for i.calls after it cancels ctx.
-func (i *Inspector) poll(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) {
-	if i.busy.Load() || !obs.Settled {
-		return
+//
+// It reports whether the planner must wait for the first answers about the apps of a host that is being emptied. That takes
+// at most two rounds. The copies of a failed host do not wait.
+func (i *Inspector) poll(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) (mustWait bool) {
+	if !obs.Settled {
+		return false
 	}
-	every := max(inspectEvery, time.Duration(len(obs.Hosts))*inspectEveryPerHost)
-	due, leaving := now.Sub(i.lastRound) >= every, map[string]bool{}
+
+	var emptied []string
+	leaving := map[string]bool{}
 	for h := range state.EachHost() {
-		if o := obs.Hosts[h.Name]; h.Drain == topology.DrainDraining || !o.Alive || o.Cordon != "" {
-			leaving[h.Name], due = true, due || !i.leaving[h.Name]
+		if h.Drain == topology.DrainDraining || state.Maintenance().Vacates(h.Name) {
+			emptied, leaving[h.Name] = append(emptied, h.Name), true
+		} else if o := obs.Hosts[h.Name]; !o.Alive || o.Cordon != "" {
+			leaving[h.Name] = true
 		}
 	}
-	if i.leaving = leaving; !due {
+
+	if !i.busy.Load() {
+		i.answered = i.leaving
+		i.startRoundIfDue(ctx, state, leaving, max(inspectEvery, time.Duration(len(obs.Hosts))*inspectEveryPerHost), now)
+	}
+	return slices.ContainsFunc(emptied, func(host string) bool { return !i.answered[host] })
+}
+
+// startRoundIfDue asks about the apps of the leaving hosts, and about the apps with mirrors.
+func (i *Inspector) startRoundIfDue(ctx context.Context, state *topology.State, leaving map[string]bool, every time.Duration, now time.Time) {
+	hosts := slices.Collect(maps.Keys(leaving))
+	hasNewHost := slices.ContainsFunc(hosts, func(host string) bool { return !i.leaving[host] })
+	if i.leaving = leaving; !hasNewHost && now.Sub(i.lastRound) < every {
 		return
 	}
 
 	i.lastRound = now
 	i.publish(now.Add(-answerLifetime * every))
-	list := append(inquiriesOfHolders(state), topology.Inquiry{Needs: state.NeedsOfCopiesOn(slices.Collect(maps.Keys(leaving))...)})
-	if requests := i.requestsFor(list...); len(requests) > 0 {
-		i.busy.Store(true)
-		i.calls.Go(func() {
-			defer i.busy.Store(false)
-			i.ask(ctx, requests)
-		})
+	requests := i.requestsFor(append(inquiriesOfHolders(state), topology.Inquiry{Needs: state.NeedsOfCopiesOn(hosts...)})...)
+	if len(requests) == 0 {
+		i.answered = leaving
+		return
 	}
+
+	i.busy.Store(true)
+	i.calls.Go(func() {
+		i.ask(ctx, requests)
+		i.busy.Store(false)
+		if hasNewHost { // the planner may be waiting
+			i.changed()
+		}
+	})
 }
 
 // inquiriesOfHolders asks each holder of a mirror about the mirror's app.

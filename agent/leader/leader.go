@@ -221,6 +221,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.leases.beginTerm(term, node.Status().LogEnd)
 	l.budget.beginTerm()
 	l.timers.beginTerm()
+	l.inspector.beginTerm()
 	l.permittedStops.beginTerm(time.Now())
 	beside.Go(func() { l.names.run(ctx, node) })
 	if l.cfg.Beside != nil {
@@ -314,10 +315,14 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.programs.startReads(ctx, obs, now)
-	l.inspector.poll(ctx, state, obs, now)
+	awaitsAnswers := l.inspector.poll(ctx, state, obs, now)
+	l.inspector.observe(&obs) // answers may have arrived since obs was made
 	l.publisher.obs = obs
 	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
 	l.publisher.emitCordons(obs, state.Revision(), now)
+	if awaitsAnswers {
+		return leaderTick, restPerItem * time.Duration(len(obs.Hosts))
+	}
 
 	setNetwork := l.tunnels.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)

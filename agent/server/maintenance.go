@@ -52,6 +52,11 @@ func (a *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 			begin.Hosts = append(begin.Hosts, h.Name)
 		}
 	}
+	if req.Step == topology.StepReboot { // the plan says which copies can move
+		if state, obs, err = a.view.observedStateForLeaving(r.Context(), begin.Hosts...); err != nil {
+			return nil, err
+		}
+	}
 
 	obs.Voters = a.leader.Voters()
 	plan, refused := planner.PlanMaintenance(state, obs, begin)

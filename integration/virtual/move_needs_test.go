@@ -30,6 +30,7 @@ func (u *unevenHosts) set(lacking ...string) {
 }
 
 func (u *unevenHosts) inspect(host string, req api.InspectRequest) api.Inspection {
+	Sleep(time.Second) // a leader that does not wait for the answer has time to move a copy
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	lacks := make([]topology.Lack, len(req.Needs))
@@ -107,6 +108,49 @@ func TestCopyMovesOnlyToAHostThatHasItsProgram(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The hosts have answered the old leader. The new leader must ask them again before it moves a copy.
+func TestNewLeaderOfADrainMovesNoCopyToAHostWithoutItsProgram(t *testing.T) {
+	var hosts unevenHosts
+	Run(t, Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect}, func(t *testing.T, m *Mesh) {
+		home, others := startWorker(m, movingApps()["stop first"])
+		if m.Leader().Name != home {
+			t.Fatalf("worker runs on %s, which does not lead", home)
+		}
+
+		hosts.set(others...)
+		m.drain(home, false)
+		Sleep(time.Minute)
+		if ran := hostsThatEverRan(m, "worker"); m.Leader().Name == home || len(ran) != 1 {
+			t.Fatalf("%s leads, and worker has run on %v", m.Leader().Name, ran)
+		}
+
+		hosts.set(others[0])
+		m.moved(time.Minute, "worker", home)
+		awaitWorkerOn(m, others[1])
+	})
+}
+
+func TestRebootMovesACopyOnlyToAHostThatHasItsProgram(t *testing.T) {
+	var hosts unevenHosts
+	cfg := Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect, Maintain: func(string, topology.MaintenanceOrder) error { return nil }}
+	Run(t, cfg, func(t *testing.T, m *Mesh) {
+		home, others := startWorker(m, movingApps()["stop first"])
+		hosts.set(others...)
+		var plan topology.MaintenancePlan
+		m.Post("/v1/maintenance", api.MaintenanceRequest{Step: topology.StepReboot, Hosts: []string{home}, DryRun: true}, &plan)
+		if len(plan.Hosts[0].Stops) != 1 {
+			t.Errorf("the plan does not say that worker stops: %+v", plan)
+		}
+
+		hosts.set(others[0])
+		m.Post("/v1/maintenance", api.MaintenanceRequest{Step: topology.StepReboot, Hosts: []string{home}}, nil)
+		m.moved(time.Minute, "worker", home)
+		if ran := hostsThatEverRan(m, "worker"); slices.Contains(ran, others[0]) {
+			t.Errorf("worker has run on %v", ran)
+		}
+	})
 }
 
 // failStarts makes the next starts of worker on some hosts fail for good.
