@@ -76,7 +76,7 @@ func (d *demo) steps() []step {
 		{"Two apps are declared: web and store, with three copies each", d.applyStep},
 		{"The leader's agent is killed", outage.killLeaderStep},
 		{"A rule heals a copy on a host that has no leader", outage.leaderlessReflexStep},
-		{"The killed agents return", outage.returnStep},
+		{"All agents are killed, and return", outage.returnStep},
 		{"web finds store", backendAppSteps{d}.loadBalancingStep},
 		{"A copy is killed", d.killCopyStep},
 		{"A whole host is lost: its agent and all its copies", d.killHostStep},

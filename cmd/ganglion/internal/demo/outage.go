@@ -5,18 +5,16 @@ package demo
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// outage holds the three steps in which two agents are killed, one after the other, and return.
+// outage holds the three steps in which the agents are killed, one after the other, and return.
 type outage struct {
 	*demo
-	copies map[*localHost]processes // of web, before the first kill
-	killed []*localHost
-	fourth *applyChange // asks for a fourth copy of web
+	copies map[*localHost]processes // of web; they must outlive their agents
+	fourth *applyChange             // asks for a fourth copy of web
 }
 
 // killLeaderStep kills the leader's agent, and checks that a new leader accepts a change.
@@ -68,7 +66,6 @@ func (o *outage) killLeader(ctx context.Context) (*localHost, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.killed = append(o.killed, leader)
 	return leader, leader.kill()
 }
 
@@ -84,27 +81,48 @@ func (o *outage) leaderlessReflexStep(ctx context.Context) error {
 		return err
 	}
 	o.narrator.printObservation(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", leader.name, alone.name)
-	return o.breakCopyAndAwaitRestart(ctx, alone, o.copies[alone][0].copy)
+
+	victim := &o.copies[alone][0]
+	if victim.copy.Pid, err = o.breakCopyAndAwaitRestart(ctx, alone, victim.copy); err != nil {
+		return err
+	}
+	victim.start, err = processStartTime(victim.copy.Pid)
+	return err
 }
 
-// returnStep restarts the killed agents, and checks that they adopt their running copies.
+// returnStep kills the last agent, starts all three, and checks that they adopt their running copies.
+//
+// The last agent has seen two of three hosts fail, which has shut its failure gate. If it stayed and became the leader, the
+// later steps would wait two minutes for the gate to open.
 func (o *outage) returnStep(ctx context.Context) error {
+	last := o.firstAliveHost()
+	if err := last.kill(); err != nil {
+		return last.wrapError(err)
+	}
+	var kept processes
+	for _, h := range o.mesh.hosts {
+		kept = append(kept, o.copies[h]...)
+	}
+	if err := kept.checkStillRunning(ctx); err != nil {
+		return err
+	}
+	o.narrator.printObservation(0, "the agent of %s is killed too: no agent runs, and every copy answers", last.name)
+
 	begun := time.Now()
 	if err := o.mesh.StartAgents(ctx); err != nil {
 		return err
 	}
-	for _, h := range o.killed {
+	for _, h := range o.mesh.hosts {
 		if err := h.awaitAdoption(ctx, o.copies[h]); err != nil {
 			return err
 		}
 	}
-	o.narrator.printObservation(time.Since(begun), "%s and %s adopted their copies: the same pids", o.killed[0].name, o.killed[1].name)
+	o.narrator.printObservation(time.Since(begun), "three new agents adopted their copies: the same pids")
 
-	st, err := o.awaitSteady(ctx, o.killed[0], o.fourth, "web")
+	st, err := o.awaitSteady(ctx, last, o.fourth, "web")
 	if err != nil {
 		return err
 	}
-	kept := slices.Concat(o.copies[o.killed[0]], o.copies[o.killed[1]])
 	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkListedAsReady(st)); err != nil {
 		return err
 	}

@@ -47,34 +47,35 @@ func (h *localHost) subscribe(ctx context.Context, subject string) (conn *nats.C
 }
 
 // breakCopyAndAwaitRestart makes a copy fail its requests, and waits for the restart by the rule and for the rule's event.
-func (d *demo) breakCopyAndAwaitRestart(ctx context.Context, h *localHost, victim topology.CopyStatus) error {
+// It returns the copy's new pid.
+func (d *demo) breakCopyAndAwaitRestart(ctx context.Context, h *localHost, victim topology.CopyStatus) (newPid int, err error) {
 	subject := "ganglion." + d.mesh.name + ".reflex." + jamRuleName + ".*.fired"
 	subscriber, fired, err := h.subscribe(ctx, subject)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer subscriber.Close()
 
 	begun := time.Now()
 	if _, err := callCopy(ctx, victim, jamPath); err == nil {
-		return fmt.Errorf("%s still serves after %s", victim.ID, jamPath)
+		return 0, fmt.Errorf("%s still serves after %s", victim.ID, jamPath)
 	}
 	d.narrator.printAction("%s now fails its requests and logs %q, but passes its check.", victim.ID, jamLine)
 	pid, err := h.awaitNewProcess(ctx, victim)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	d.narrator.printObservation(time.Since(begun), "the rule %s restarted it: pid %d answers", jamRuleName, pid)
 
 	message, err := fired.NextMsgWithContext(ctx)
 	if err != nil {
-		return fmt.Errorf("wait for an event on %s: %w", subject, cmp.Or(context.Cause(ctx), err))
+		return 0, fmt.Errorf("wait for an event on %s: %w", subject, cmp.Or(context.Cause(ctx), err))
 	}
 	var event struct{ Data events.ReflexFired }
 	if err := json.Unmarshal(message.Data, &event); err != nil {
-		return fmt.Errorf("read the event on %s: %w", message.Subject, err)
+		return 0, fmt.Errorf("read the event on %s: %w", message.Subject, err)
 	}
 	d.narrator.printObservation(time.Since(begun), "a NATS subscriber got %s", message.Subject)
 	d.narrator.printDetails([]string{fmt.Sprintf("%s on %s: %s", event.Data.Action, event.Data.Target, event.Data.Result)})
-	return nil
+	return pid, nil
 }
