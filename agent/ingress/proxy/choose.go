@@ -51,7 +51,7 @@ func (e *exchange) nextCopy(p *pool) choice {
 		s, ejected := p.verdictOn(b, now)
 		ejected = ejected && s.concerns(e.from.client)
 		switch {
-		case ejected && (len(e.tried) > 0 || !b.health.beginTrial(s, e.repeatable, now)):
+		case ejected && (len(e.tried) > 0 || !b.health.beginTrial(s, p.timeBetweenTrials(b, s, e.repeatable), now)):
 			b.counter.countDivertedRequest(b, s)
 			outlier = cmp.Or(outlier, b)
 		case !b.allowRequest():

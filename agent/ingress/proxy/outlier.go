@@ -30,6 +30,8 @@ const (
 	// request shows the failure to its client, so it is a trial less often.
 	trialInterval        = 10 * time.Second
 	visibleTrialInterval = 30 * time.Second
+	// urgentTrialInterval applies while requests queue at the other copies. A copy that has recovered must then help at once.
+	urgentTrialInterval = time.Second
 
 	// evidenceLifetime is how long a copy is reported as an outlier after its last failed request.
 	evidenceLifetime = time.Minute
@@ -189,13 +191,16 @@ func (h *copyHealth) isBusy() bool {
 	return h.lateAnswers >= busyStreak
 }
 
-// needsHelp reports whether the copy answers slowly, or fails requests that other copies must then take. Unlike isBusy, it
-// stays true in an overload that lasts so long that most answers are slow.
-func (h *copyHealth) needsHelp() bool {
+// isSlow reports whether the copy answers slowly. Unlike isBusy, it stays true in an overload that lasts so long that most
+// answers are slow.
+func (h *copyHealth) isSlow() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return max(h.lateAnswers, h.slowAnswers, h.failed.count) >= busyStreak
+	return max(h.lateAnswers, h.slowAnswers) >= busyStreak
 }
+
+// needsHelp reports whether the copy answers slowly, or fails requests that other copies must then take.
+func (h *copyHealth) needsHelp() bool { return h.isSlow() || h.failures().count >= busyStreak }
 
 // canTakeOver reports whether the copy has served a request that was sent since some time, seldom fails, and is not overloaded.
 func (h *copyHealth) canTakeOver(since, now time.Time) bool {
@@ -206,12 +211,7 @@ func (h *copyHealth) canTakeOver(since, now time.Time) bool {
 }
 
 // beginTrial reports whether a trial is due, and if so starts the interval to the next.
-func (h *copyHealth) beginTrial(s suspicion, repeatable bool, now time.Time) bool {
-	interval := visibleTrialInterval
-	if repeatable {
-		interval = trialInterval
-	}
-
+func (h *copyHealth) beginTrial(s suspicion, interval time.Duration, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if now.Sub(s.last) < interval || now.Sub(h.lastTrial) < interval {
@@ -237,6 +237,18 @@ func (p *pool) verdictOn(b *backend, now time.Time) (s suspicion, isOutlier bool
 	return s, suspected && slices.ContainsFunc(p.backends, func(o backend) bool {
 		return o.endpoint != b.endpoint && o.counter == b.counter && o.health.canTakeOver(s.since, now)
 	})
+}
+
+// timeBetweenTrials returns how long the ejected copy b waits for its next trial. A trial of a copy that hangs delays a client,
+// so it is never urgent.
+func (p *pool) timeBetweenTrials(b *backend, s suspicion, repeatable bool) time.Duration {
+	switch {
+	case !repeatable:
+		return visibleTrialInterval
+	case !s.hangs && slices.ContainsFunc(p.backends, func(o backend) bool { return o.endpoint != b.endpoint && o.health.isSlow() }):
+		return urgentTrialInterval
+	}
+	return trialInterval
 }
 
 // trialTimeout returns how long a trial waits for its answer. It allows for an app whose answers are all slow.

@@ -70,6 +70,28 @@ func TestFailingBackendIsEjectedAndRetriedLater(t *testing.T) {
 	})
 }
 
+func TestRecoveredCopyHelpsAtOnceWhenTheOtherCopiesSlowDown(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var m moody
+		var peak atomic.Bool
+		sibling := func(http.ResponseWriter, *http.Request) {
+			if peak.Load() {
+				time.Sleep(slowAfter + 100*time.Millisecond)
+			}
+		}
+		r.SetTable(web(r.copy("v1", m.serve), r.copy("v1", sibling)))
+		m.fails.Store(true)
+		r.failures(5*time.Second, get)
+
+		m.fails.Store(false)
+		m.asked.Store(0)
+		peak.Store(true)
+		if n := r.failures(trialInterval/2, get); n != 0 || m.asked.Load() < 2 {
+			t.Errorf("%d requests have failed, and the copy has got %d", n, m.asked.Load())
+		}
+	})
+}
+
 func TestEjectionProbeIgnoresAnInterimResponse(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
