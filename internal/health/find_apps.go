@@ -80,6 +80,9 @@ func (f troubleFinder) findCopyTroubles(st topology.AppStatus) []finding {
 // dependencies. The worst finding comes last.
 func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
+	if st.State == topology.AppHeld && DataOf(st, failure.Copy).Missing { // no other version would work either
+		failed = false
+	}
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
 	}
