@@ -174,7 +174,7 @@ func (i *Inspector) beginTerm() { i.lastRound, i.leaving, i.answered = time.Time
 // wait for i.calls after it cancels ctx.
 //
 // It reports whether the planner must wait for the first answers about the apps of a host that is being emptied. That takes
-// at most two rounds. The copies of a failed host do not wait.
+// at most two rounds. A failed host causes no such wait, because failover must not depend on the answers.
 func (i *Inspector) poll(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) (mustWait bool) {
 	if !obs.Settled {
 		return false
@@ -183,9 +183,10 @@ func (i *Inspector) poll(ctx context.Context, state *topology.State, obs topolog
 	var emptied []string
 	leaving := map[string]bool{}
 	for h := range state.EachHost() {
-		if h.Drain == topology.DrainDraining || state.Maintenance().Vacates(h.Name) {
+		switch o := obs.Hosts[h.Name]; {
+		case h.Drain == topology.DrainDraining, state.Maintenance().Vacates(h.Name), o.Cordon == topology.CordonRule:
 			emptied, leaving[h.Name] = append(emptied, h.Name), true
-		} else if o := obs.Hosts[h.Name]; !o.Alive || o.Cordon != "" {
+		case !o.Alive, o.Cordon != "":
 			leaving[h.Name] = true
 		}
 	}

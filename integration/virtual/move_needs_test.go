@@ -153,6 +153,20 @@ func TestRebootMovesACopyOnlyToAHostThatHasItsProgram(t *testing.T) {
 	})
 }
 
+func TestCordonByARuleMovesACopyOnlyToAHostThatHasItsProgram(t *testing.T) {
+	var hosts unevenHosts
+	Run(t, Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect}, func(t *testing.T, m *Mesh) {
+		home, others := startWorker(m, movingApps()["stop first"])
+		hosts.set(others[0])
+		rule := intent.Reflex{Name: "unfit", When: fmt.Sprintf("host.name == %q", home), Act: []intent.Action{{Op: "cordon"}}}
+		m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{rule}}}, nil)
+		m.moved(time.Minute, "worker", home)
+		if ran := hostsThatEverRan(m, "worker"); slices.Contains(ran, others[0]) {
+			t.Errorf("worker has run on %v", ran)
+		}
+	})
+}
+
 // failStarts makes the next starts of worker on some hosts fail for good.
 func failStarts(m *Mesh, hosts ...string) {
 	for _, host := range hosts {
