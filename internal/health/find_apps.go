@@ -80,9 +80,6 @@ func (f troubleFinder) findCopyTroubles(st topology.AppStatus) []finding {
 // dependencies. The worst finding comes last.
 func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
-	if st.State == topology.AppHeld && DataOf(st, failure.Copy).Missing { // no other version would work either
-		failed = false
-	}
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
 	}
@@ -105,7 +102,10 @@ func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Fail
 		kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version,
 		why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure],
 	}
-	switch {
+	switch data := DataOf(st, failure.Copy); {
+	case st.State == topology.AppHeld && data.Missing: // no other version would work either
+		t.kind, t.detail = VersionHeld, readyCountText(st)
+		t.remedy = cmp.Or(f.remedyForData(st, data), newRemedy("When the files are back:", "restart", failure.Copy))
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
 		if to := st.Rollout.From; to != "" && to != st.Version {

@@ -190,8 +190,8 @@ func TestStartOfAHaltedAppIgnoresTheStaleError(t *testing.T) {
 		expect(t, m, 1, "its data is missing", "", "restart db")
 		awaitOutput(t, m, `"held"`, "status db -o json")
 		awaitOutput(t, m, "its directory", "status db -o json")
-		if got, _ := onMesh(t, m, "", "status", "--check"); !strings.Contains(got.out, "its data is missing") || strings.Contains(got.out, "apply it again") {
-			t.Errorf("the trouble blames the version:\n%s", got.out)
+		if got, _ := onMesh(t, m, "", "status", "--check"); !strings.Contains(got.out, "When the files are back") || strings.Contains(got.out, "apply") {
+			t.Errorf("the advice is not about the data:\n%s", got.out)
 		}
 		expect(t, m, 0, "stopped", "", "stop db")
 		expect(t, m, 1, "its data is missing", "", "start db")
