@@ -63,6 +63,15 @@ func awaitVoters(t testing.TB, h *rig.Host, want int) (voters []string) {
 	return voters
 }
 
+// awaitReplica waits until a voter has a whole replica of the stream.
+func awaitReplica(t testing.TB, h *rig.Host) {
+	t.Helper()
+	waittest.For(t, "the replica of "+h.Name, func() error {
+		_, err := os.Stat(filepath.Join(h.DataDir(), "stream", "now", "whole"))
+		return err
+	})
+}
+
 // Two durable consumers begin on a mesh of one host, and one of them goes away. The mesh grows, is
 // cut, loses its leader, replaces that voter, and is recovered from the loss of its quorum. Both
 // consumers get every event that a recorder has held.
@@ -120,6 +129,10 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 	r.AwaitHosts(size)
 	check("a cut", &stays)
 
+	// Until the stream has been carried over, the first voter has its only replica.
+	for _, name := range voters {
+		awaitReplica(t, live[slices.IndexFunc(live, func(h *rig.Host) bool { return h.Name == name })])
+	}
 	dead := r.Leader()
 	killCopy(t, dead, "web")
 	check("an exit on the leader", &stays)
@@ -156,10 +169,7 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 
 	// The voter with the newest disk survives, once its replica has caught up.
 	slices.Reverse(live)
-	waittest.For(t, "the replica of the survivor", func() error {
-		_, err := os.Stat(filepath.Join(live[slices.IndexFunc(live, isVoter)].DataDir(), "stream", "now", "whole"))
-		return err
-	})
+	awaitReplica(t, live[slices.IndexFunc(live, isVoter)])
 	var lost []string
 	for _, h := range slices.DeleteFunc(slices.Clone(live), func(h *rig.Host) bool { return !isVoter(h) })[1:] {
 		lose(h)
