@@ -167,15 +167,15 @@ func (i *Inspector) observe(obs *topology.Observations) {
 	obs.Lacks = i.lacks
 }
 
-// beginTerm makes the next poll ask again, because the answers may have gone to another leader.
+// beginTerm makes the leader ask the hosts again, because the answers may have gone to another leader.
 func (i *Inspector) beginTerm() { i.lastRound, i.leaving, i.answered = time.Time{}, nil, nil }
 
-// poll starts a round of questions in the background, if one is due or another host has gone out of service. The caller must
+// askIfDue starts a round of questions in the background, if one is due or another host has gone out of service. The caller must
 // wait for i.calls after it cancels ctx.
 //
 // It reports whether the planner must wait for the first answers about the apps of a host that is being emptied. That takes
 // at most two rounds. A failed host causes no such wait, because failover must not depend on the answers.
-func (i *Inspector) poll(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) (mustWait bool) {
+func (i *Inspector) askIfDue(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) (mustWait bool) {
 	if !obs.Settled {
 		return false
 	}

@@ -315,7 +315,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.programs.startReads(ctx, obs, now)
-	awaitsAnswers := l.inspector.poll(ctx, state, obs, now)
+	awaitsAnswers := l.inspector.askIfDue(ctx, state, obs, now)
 	l.inspector.observe(&obs) // answers may have arrived since obs was made
 	l.publisher.obs = obs
 	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
