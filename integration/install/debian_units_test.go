@@ -77,11 +77,16 @@ func TestDebianUnitsConvert(t *testing.T) {
 }
 
 // probe takes the place of a server. It ends at once if it is asked to check a configuration.
+// It reports one signal. TERM counts only if it comes alone, because systemd sends it right after the signal of ExecStop.
 const probe = `#!/bin/sh
 case "$*" in *-tt*|*conf-check*) exit 0;; esac
-for signal in TERM INT QUIT HUP USR1 USR2; do trap "echo $0 got $signal; kill \$!; exit 0" $signal; done
+for signal in INT QUIT HUP USR1 USR2; do trap "got=$signal" $signal; done
+trap 'got=${got:-TERM}' TERM
 echo "$0 runs"
-while :; do sleep 1000 & wait; done
+until [ "$got" ]; do sleep 1000 & wait; done
+echo "$0 got $got"
+kill $! 2>/dev/null
+exit 0
 `
 
 // describeProcess prints what the process $0 has got, one line for each thing.
