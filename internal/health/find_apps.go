@@ -80,6 +80,9 @@ func (f troubleFinder) findCopyTroubles(st topology.AppStatus) []finding {
 // dependencies. The worst finding comes last.
 func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
+	if failed && st.State == topology.AppHeld && DataOf(st, failure.Copy).Missing {
+		return []finding{f.describeHaltForMissingData(st, failure)}
+	}
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
 	}
@@ -95,6 +98,25 @@ func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []
 	return out
 }
 
+// describeHaltForMissingData returns the finding for a rollout that a copy without its data has halted. It does not name the
+// version, because no other version would work either.
+func (f troubleFinder) describeHaltForMissingData(st topology.AppStatus, failure Failure) finding {
+	t := finding{kind: AppShort, app: st.App, copy: failure.Copy, version: failure.Version, detail: readyCountText(st)}
+	if troubleLevelFromCopies(st) == Critical {
+		t.kind = AppDown
+	}
+
+	// The reason has the whole path, and then the remedies that the copy's host knows of.
+	reason := failure.Reason
+	if t.remedy = f.remedyForData(st, DataOf(st, failure.Copy)); t.remedy != nil {
+		reason, _, _ = strings.Cut(reason, ";")
+	} else {
+		t.remedy = newRemedy("See all ways to start it:", "status", st.App)
+	}
+	t.why = phrase.FormatAsSentence(reason)
+	return t
+}
+
 // describeFailedVersion returns the finding for a failed version whose rollout is halted, is being rolled back, or was
 // rolled back.
 func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
@@ -102,10 +124,7 @@ func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Fail
 		kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version,
 		why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure],
 	}
-	switch data := DataOf(st, failure.Copy); {
-	case st.State == topology.AppHeld && data.Missing: // no other version would work either
-		t.kind, t.detail = VersionHeld, readyCountText(st)
-		t.remedy = cmp.Or(f.remedyForData(st, data), newRemedy("When the files are back:", "restart", failure.Copy))
+	switch {
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
 		if to := st.Rollout.From; to != "" && to != st.Version {

@@ -136,6 +136,21 @@ func TestAppBlockedByAJobSuggestsRunningWhyOnThatJob(t *testing.T) {
 	expect(t, Diagnose(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
 }
 
+func TestRestartThatFindsNoDataAdvisesTheMirrorOnce(t *testing.T) {
+	const restore = "ganglion move web/0 h3 --from-mirror"
+	in := healthtest.Well()
+	web := &in.Apps[0]
+	healthtest.Fail(web, 0, topology.CopyFailed)
+	web.State, web.FailedCopy = topology.AppHeld, "web/0"
+	web.Rollout = topology.Rollout{Outcome: topology.OutcomeHeld, Reason: "web/0 on h1: its data is missing; to start from its mirror: " + restore}
+	web.Data[0].Missing, web.Data[0].Mirror.Host, web.Data[0].Mirror.Taken = true, "h3", now.Add(-time.Minute)
+
+	expect(t, outline(in), "warning app-short")
+	got := Diagnose(in, now).Troubles[0]
+	expect(t, got.Why, "web/0 on h1: its data is missing.")
+	expect(t, got.Command, restore)
+}
+
 func TestDataOfARemovedCopyIsNeverOverdue(t *testing.T) {
 	in := healthtest.Well()
 	web := &in.Apps[0]

@@ -190,8 +190,9 @@ func TestStartOfAHaltedAppIgnoresTheStaleError(t *testing.T) {
 		expect(t, m, 1, "its data is missing", "", "restart db")
 		awaitOutput(t, m, `"held"`, "status db -o json")
 		awaitOutput(t, m, "its directory", "status db -o json")
-		if got, _ := onMesh(t, m, "", "status", "--check"); !strings.Contains(got.out, "When the files are back") || strings.Contains(got.out, "apply") {
-			t.Errorf("the advice is not about the data:\n%s", got.out)
+		got, _ := onMesh(t, m, "", "status", "--check")
+		if strings.Count(got.out, "ganglion restart db/0") != 1 || strings.Contains(got.out, "apply") || strings.Contains(got.out, "Version") {
+			t.Errorf("the trouble blames the version, or does not give the remedy once:\n%s", got.out)
 		}
 		expect(t, m, 0, "stopped", "", "stop db")
 		expect(t, m, 1, "its data is missing", "", "start db")
