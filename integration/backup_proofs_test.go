@@ -129,6 +129,7 @@ func TestVerifyFailsIfTheLastBackupIsMissing(t *testing.T) {
 	h := m.start(fmt.Sprintf(dumpedApp, "db", sleeps, rowsDump))
 	m.backUp(h, "db")
 	last := m.backUp(h, "db")
+	m.awaitBackupOfMesh(h) // its lock would make forget fail
 	m.restic("/", "forget", last)
 
 	m.says(h, 1, "lacks the last backup, "+last, "backup", "verify", "db")
@@ -177,7 +178,7 @@ func TestBackupVerificationDoesNotExhaustTheInodesOfTheDisk(t *testing.T) {
 	}
 	t.Cleanup(func() { unix.Unmount(disk, unix.MNT_DETACH) })
 
-	const fills = `verify { command = ["sh", "-ec", "cd $STATE_DIR; for n in $(seq 300); do touch $(seq -f $n-%g 10); sleep 0.02; done"] }`
+	const fills = `verify { command = ["sh", "-ec", "cd $STATE_DIR; for n in $(seq 300); do touch $(seq -f $n-%g 10); sleep 0.1; done"] }`
 	h := m.start(fmt.Sprintf(dumpedApp, "mail", sleeps, "files = true\nverify { files_only = true }"),
 		fmt.Sprintf(dumpedApp, "greedy", sleeps, "files = true\n"+fills))
 	m.inState(h, "mail", "touch $(seq 1800)", "")

@@ -95,6 +95,7 @@ func TestConfinedTokenIsNeverShownTheBackupRepositoryLocation(t *testing.T) {
 	}
 	pipeline(`login "$1" --token "$2"`, "(confined)")
 
+	m.awaitBackupOfMesh(h) // a restic that still writes would create the directory again
 	if err := os.Rename(m.repository, m.repository+".unmounted"); err != nil {
 		t.Fatal(err)
 	}

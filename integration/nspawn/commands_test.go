@@ -95,6 +95,7 @@ func checkRepairReachesTheHost(t *testing.T, a agent) {
 sense "share" {
   command = ["/usr/bin/mountpoint", "/mnt/share"]
   every   = "1s"
+  timeout = "30s"
 }
 reflex "remount" {
   scope    = "sense:share"
