@@ -167,8 +167,10 @@ func TestRebootAllKeepsAppsUp(t *testing.T) {
 
 func TestRebootOfTheOnlyHostStopsAppsInOrder(t *testing.T) {
 	runMaintained(t, 1, func(t *testing.T, m *maintained) {
-		web, logs := Stubborn("web", 1, 5*time.Second), intent.App{Name: "logs", PerHost: true, Run: intent.Run{Command: []string{"sleep"}}}
+		// Each stop takes time, because one stop can begin at the very instant of virtual time at which another ends.
+		web, logs := Stubborn("web", 1, 5*time.Second), Stubborn("logs", 1, time.Second)
 		web.After = []string{"db"}
+		logs.Count, logs.PerHost = nil, true
 		m.Apply(web, Stubborn("db", 1, 2*time.Second), logs)
 		m.AwaitReady(time.Minute, "web", 1)
 		if plan := m.begin(rebootAll); len(plan.Hosts[0].Stops) != 3 || !plan.Hosts[0].OnlyVoter {
@@ -183,7 +185,7 @@ func TestRebootOfTheOnlyHostStopsAppsInOrder(t *testing.T) {
 				ended[s.Copy.App] = s.To
 			}
 		}
-		if ended["web"] == 0 || ended["db"] < ended["web"]+2*time.Second || ended["logs"] <= ended["db"] {
+		if ended["web"] == 0 || ended["db"] < ended["web"]+2*time.Second || ended["logs"] < ended["db"]+time.Second {
 			t.Errorf("want web, db and logs to stop in turn: %v", ended)
 		}
 		if running := m.History().Running(""); len(running) != 3 {
