@@ -49,9 +49,10 @@ func (c *cluster) startLoad(hosts []*host) *load {
 		}
 	}
 	requests.Go(func() {
+		// The first request waits too, so that a host that is lost at once has none under way. No side could save that one.
 		for i, tick := 0, time.Tick(requestEvery); ctx.Err() == nil; i++ {
-			requests.Go(func() { send(hosts[i%len(hosts)]) })
 			<-tick
+			requests.Go(func() { send(hosts[i%len(hosts)]) })
 		}
 	})
 	return l
