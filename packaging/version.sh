@@ -1,6 +1,6 @@
 #!/bin/sh
 # Prints the version of the checkout: the release that cmd/ganglion/version.go names, and in a Git
-# repository also the number of commits and the last one, as in v0.6.0-2900-gabcdef12.
+# repository also the number of commits and the last one, as in v0.7.0-2900-gabcdef12.
 # The number makes package managers take a later commit for an upgrade.
 set -eu
 cd "$(dirname "$0")/.."

@@ -6,7 +6,7 @@ import (
 )
 
 // release is the number of this release. packaging/version.sh reads this line.
-const release = "v0.6.0"
+const release = "v0.7.0"
 
 // version is set at build time by -ldflags "-X main.version=…".
 var version = ""

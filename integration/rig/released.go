@@ -14,8 +14,8 @@ type Release string
 
 // docs/files.md has the numbers of these commits.
 const (
-	// LastRelease is 0.5, the release before this one. Tests of mixed releases use it.
-	LastRelease Release = "d2ffad4"
+	// LastRelease is 0.6, the release before this one. Tests of mixed releases use it.
+	LastRelease Release = "d9653fc"
 	// Level8Release is 0.4, the last one without proofs of backups.
 	Level8Release Release = "27c567b"
 	// Level7Release is 0.3. It is for tests of what level 8 changes in data and projects.

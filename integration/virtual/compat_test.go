@@ -28,7 +28,7 @@ import (
 // host, a snapshot of its mesh, and their expected content. d73614f is the oldest release whose
 // files are supported. The later ones add a secret, a volume and an image.
 func eachRelease(t *testing.T, test func(t *testing.T, released string)) {
-	for _, commit := range []string{"d73614f", "eba3b67", "0715f4f", "27c567b", "d2ffad4"} {
+	for _, commit := range []string{"d73614f", "eba3b67", "0715f4f", "27c567b", "d2ffad4", "d9653fc"} {
 		t.Run(commit, func(t *testing.T) { test(t, filepath.Join("testdata", commit)) })
 	}
 }
