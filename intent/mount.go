@@ -16,6 +16,9 @@ type Mount struct {
 	Host     string `json:"host"`                // an absolute path on the host
 	ReadOnly bool   `json:"read_only,omitempty"` // the copy cannot write there
 	Optional bool   `json:"optional,omitempty"`  // if a host lacks the path, the copy runs there without the mount
+	// SameOnAllHosts declares that each host has the same files at this path, or that the files do not matter. A copy that
+	// writes there may then move to another host.
+	SameOnAllHosts bool `json:"same_on_all_hosts,omitempty"`
 }
 
 // MaxMounts is how many paths of the host an app may mount.

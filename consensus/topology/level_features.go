@@ -360,6 +360,8 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { return len(a.Run.Before) > 0 },
 	},
 	{Level: BatchLevel, Fields: []string{"topology.Placement.Departure", "topology.MoveCopy.Failed", "topology.Unfit.Why", "topology.UnfitHost.Why"}},
+
+	{Level: WriterLevel, Name: "same_on_all_hosts of a mount", Fields: []string{"intent.Mount.SameOnAllHosts"}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

@@ -8,7 +8,7 @@ import (
 // Level is the highest mesh level that this release supports. A mesh level says which commands and fields all
 // of its voters understand. When you add a command or a stored field for a new release, increase this constant and add an
 // entry to the table in level_features.go.
-const Level = 10
+const Level = 11
 
 // AccessLevel is the mesh level that introduced secrets, restricted tokens, operator accounts and key rotation.
 const AccessLevel = 5
@@ -25,6 +25,9 @@ const RepairLevel = 9
 
 // BatchLevel is the mesh level from which one log entry can hold several commands, which apply all or not at all.
 const BatchLevel = 10
+
+// WriterLevel is the mesh level from which the mesh stores which copies write data outside of their own volumes.
+const WriterLevel = 11
 
 // SupportedFeatures describes the log entries that a release understands.
 type SupportedFeatures struct {
