@@ -68,8 +68,8 @@ func (h *hostUnderTest) swing(n int) {
 	}
 }
 
-// After a reboot, earlier actions count as taken just now: the limit is neither forgotten
-// nor measured by the reset clock. Nothing is pending.
+// After a reboot, earlier actions keep their age: the limit is neither forgotten nor measured by the reset clock. The first
+// action was 174 s old. Nothing is pending.
 func TestActionRateLimitsSurviveAReboot(t *testing.T) {
 	rules := compile(t, shedRule)
 	old := newHost(t, "1", rules)
@@ -88,10 +88,10 @@ func TestActionRateLimitsSurviveAReboot(t *testing.T) {
 		}
 		h.e.SetRules(0, rules)
 		h.facts = memory(0.01)
-		if acts := h.pass(9*time.Minute + 50*time.Second); len(acts) != 0 {
+		if acts := h.pass(7 * time.Minute); len(acts) != 0 {
 			t.Errorf("boot %q: acted after %s, with the limit used up before the boot", boot, h.now)
 		}
-		h.pass(2 * time.Minute)
+		h.pass(10 * time.Second)
 		if len(h.acts) == 0 {
 			t.Errorf("boot %q: the limit never comes back", boot)
 		}

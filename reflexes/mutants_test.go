@@ -93,7 +93,7 @@ var seededBugs = []mutanttest.Bug{
 		Name: "what is gone is kept", File: "reflexes/targets.go",
 		Old: "\te.forgetTarget(t)\n}\n\n// forgetTargetsWithoutValues", New: "}\n\n// forgetTargetsWithoutValues",
 	},
-	{Name: "what was spent is forgotten with the agent", File: "reflexes/snapshot.go", Old: "s.spent.restore(old.Spent, e.restored.sameBoot, l, now)", New: ""},
+	{Name: "what was spent is forgotten with the agent", File: "reflexes/snapshot.go", Old: "s.spent.restore(old.Spent, l, now)", New: ""},
 }
 
 func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {

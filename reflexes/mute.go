@@ -77,15 +77,12 @@ func (mt muteTable) findActiveMute(now Uptime, inst *ruleInstance, t Target) (Re
 	return found.reason, found.until
 }
 
-func (mt muteTable) restore(now Uptime, s snapshot, sameBoot bool) {
-	for _, m := range s.Mutes {
-		until := m.Until
-		if !sameBoot {
-			until = now + max(m.Until-s.At, 0)
-		}
+// restore loads the mutes of a snapshot. Adding shift to the snapshot's times puts them on this boot's clock.
+func (mt muteTable) restore(mutes []muteSnapshot, shift Uptime) {
+	for _, m := range mutes {
 		if m.Why != ReasonDeploying {
 			m.Why = ReasonMuted
 		}
-		mt[muteKey{m.Rule, m.Target, m.Why == ReasonDeploying}] = actionMute{until, m.Why}
+		mt[muteKey{m.Rule, m.Target, m.Why == ReasonDeploying}] = actionMute{m.Until + shift, m.Why}
 	}
 }

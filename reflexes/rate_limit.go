@@ -86,17 +86,24 @@ func (w *rateWindow) remaining(l RateLimit, now Uptime) int {
 	return max(n, 0)
 }
 
-// restore loads the action times of an earlier run of the agent. After a reboot their age is unknown, so the actions
-// count as taken now.
-func (w *rateWindow) restore(actionTimes []Uptime, sameBoot bool, l RateLimit, now Uptime) {
+// restore loads the action times of an earlier run of the agent. They are on this boot's clock, and may be negative.
+func (w *rateWindow) restore(actionTimes []Uptime, l RateLimit, now Uptime) {
 	w.actionTimes = w.actionTimes[:0]
-	for _, t := range actionTimes {
-		if !sameBoot || t > now {
-			t = now
+	for _, t := range slices.Sorted(slices.Values(actionTimes)) {
+		if t > now-l.Per {
+			w.spend(l, min(t, now))
 		}
-		w.spend(l, t)
 	}
-	slices.Sort(w.actionTimes)
+}
+
+// nextExpiry returns when the oldest action that counts at now leaves the window, or never.
+func (w *rateWindow) nextExpiry(l RateLimit, now Uptime) Uptime {
+	for _, t := range w.actionTimes {
+		if t > now-l.Per {
+			return t + l.Per
+		}
+	}
+	return never
 }
 
 // fillToLimit uses up the limit.

@@ -308,20 +308,26 @@ func (sim *replaySimulator) runCommandWithNumericArg(now Uptime, entry ReplayEnt
 // restart simulates a restart of the agent, a crash without a final snapshot, or a reboot.
 func (sim *replaySimulator) restart(command string) error {
 	sim.printLine("story", command)
-	if command == "restart-agent" {
-		s, err := sim.engine.Snapshot()
-		if err != nil {
+	if command != "crash-agent" {
+		if err := sim.saveSnapshot(); err != nil {
 			return err
 		}
-		sim.snapshot = s
 	}
 	sim.results = nil
-	if command == "reboot" {
-		sim.bootedAt = sim.now
-		sim.options.Boot += "+"
+	if command != "reboot" {
+		sim.start()
+		return nil
 	}
+
+	sim.bootedAt = sim.now
+	sim.options.Boot += "+"
 	sim.start()
-	return nil
+	return sim.saveSnapshot() // as an agent does after its start
+}
+
+func (sim *replaySimulator) saveSnapshot() (err error) {
+	sim.snapshot, err = sim.engine.SnapshotAt(sim.now - sim.bootedAt)
+	return err
 }
 
 // text prints an outcome.

@@ -64,8 +64,12 @@ type muteSnapshot struct {
 
 const snapshotFormat = 1
 
-// Snapshot encodes the state of the engine.
-func (e *Engine) Snapshot() ([]byte, error) {
+// Snapshot encodes the state of the engine, as of the last time that it was given.
+func (e *Engine) Snapshot() ([]byte, error) { return e.SnapshotAt(e.now) }
+
+// SnapshotAt encodes the state of the engine at now.
+func (e *Engine) SnapshotAt(now Uptime) ([]byte, error) {
+	e.advanceClock(now)
 	s := snapshot{
 		Format: snapshotFormat, Boot: e.config.Boot, At: e.now, Acts: e.lastActionID, Doubt: e.guard.distrustPeersUntil,
 		Host: e.safeguards.hostActions.actionTimes, History: e.journal.historyOldestFirst(),
@@ -119,8 +123,7 @@ func (s *snapshot) sortLists() {
 
 // restoredState holds the state of an earlier run of the agent, until the rules are set and their targets appear again.
 type restoredState struct {
-	sameBoot  bool
-	at        Uptime
+	clocks    bootClocks
 	rules     map[string]*ruleSnapshot // saved rate limit usage, keyed by the rule's name and hash
 	instances map[instanceKey]instanceSnapshot
 	lost      []ActionID // actions that the agent's restart interrupted, and that are not yet reported as lost
@@ -130,9 +133,8 @@ type restoredState struct {
 // the last snapshot, or nil. The journal is oldest first, and may overlap the snapshot.
 //
 // If only the agent has restarted, rules continue where they left off, with their rate limits and back-offs. If the host has
-// rebooted, all conditions are evaluated afresh, and earlier actions count against the rate limits as if they had just
-// happened. Muted rules stay muted for their remaining time. In both cases, an interrupted action is reported as lost and is
-// never repeated.
+// rebooted, all conditions are evaluated afresh, and earlier actions and mutes keep the age that they had at the last stored
+// time (see bootClocks). In both cases, an interrupted action is reported as lost and is never repeated.
 //
 // If the snapshot is unreadable, Restore returns an error. The engine still works, but the rules passed to the first call of
 // SetRules start with their rate limits exhausted.
@@ -151,15 +153,18 @@ func (e *Engine) Restore(now Uptime, data []byte, journal []JournalRecord) error
 	}
 
 	sameBoot := boot != "" && s.Boot == boot
-	e.restored = &restoredState{sameBoot: sameBoot, at: s.At, rules: map[string]*ruleSnapshot{}, instances: map[instanceKey]instanceSnapshot{}}
+	clocks := newBootClocks(boot, now, &s, journal)
+	e.restored = &restoredState{clocks: clocks, rules: map[string]*ruleSnapshot{}, instances: map[instanceKey]instanceSnapshot{}}
 	e.lastActionID = s.Acts
+
+	shift := clocks.shift(s.Boot, s.At)
 	if len(s.Host) > 0 {
-		e.safeguards.hostActions.restore(s.Host, sameBoot, hostLimit, now)
+		e.safeguards.hostActions.restore(shiftTimes(s.Host, shift), hostLimit, now)
 	}
-	for i := range s.Rules {
-		e.restored.rules[s.Rules[i].Name+" "+s.Rules[i].Hash] = &s.Rules[i]
+	for _, r := range s.Rules {
+		e.restored.rules[r.Name+" "+r.Hash] = &ruleSnapshot{r.Name, r.Hash, shiftTimes(r.Spent, shift)}
 	}
-	e.safeguards.mutes.restore(now, s, sameBoot)
+	e.safeguards.mutes.restore(s.Mutes, shift)
 	for _, r := range s.History {
 		e.journal.addToHistory(r)
 	}
@@ -244,20 +249,13 @@ func (e *Engine) replayJournal(now Uptime, lastInSnapshot ActionID, journal, inF
 
 // countRecordAgainstLimits counts an action from the journal against the limits and the target's back-off.
 func (e *Engine) countRecordAgainstLimits(now Uptime, bootID string, r JournalRecord) {
-	at := min(r.At, now)
-	sameBoot := r.Boot == bootID && bootID != ""
-	if !sameBoot {
-		at = now
-	}
+	at := min(r.At+e.restored.clocks.shift(r.Boot, r.At), now)
 
 	k := r.Rule + " " + r.Hash
 	if e.restored.rules[k] == nil {
 		e.restored.rules[k] = &ruleSnapshot{Name: r.Rule, Hash: r.Hash}
 	}
 	s := e.restored.rules[k]
-	if !e.restored.sameBoot {
-		at = now
-	}
 	s.Spent = append(s.Spent, at)
 
 	if r.Class == ClassTell || r.Leased {
@@ -266,7 +264,7 @@ func (e *Engine) countRecordAgainstLimits(now Uptime, bootID string, r JournalRe
 	if !r.Revives {
 		e.safeguards.hostActions.spend(hostLimit, at)
 	}
-	if sameBoot {
+	if r.Boot == bootID && bootID != "" {
 		e.targets.state(r.On).countAction(at, e.config.Seed)
 	}
 }
@@ -299,7 +297,7 @@ func (e *Engine) restoreRule(s *ruleState, now Uptime) {
 	}
 	k := s.rule.Name + " " + s.rule.Hash
 	if old := e.restored.rules[k]; old != nil {
-		s.spent.restore(old.Spent, e.restored.sameBoot, l, now)
+		s.spent.restore(old.Spent, l, now)
 		delete(e.restored.rules, k)
 	}
 }

@@ -162,6 +162,7 @@ type engineLoop struct {
 	acts              sync.WaitGroup
 	denial            deniedActionBackoff
 	storedState       string // the last snapshot on disk, without its time
+	storedStateAges   bool   // that snapshot has actions or mutes that have yet to expire
 	dirty             bool   // the state may have changed since the last snapshot
 	snapshotScheduled bool   // a snapshot is scheduled
 

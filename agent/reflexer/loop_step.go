@@ -27,7 +27,7 @@ func (l *engineLoop) Run(ctx context.Context) error {
 		disk.close()
 
 		if err == nil {
-			if data, changed := l.snapshot(); changed {
+			if data, changed := l.snapshot(); changed || data != nil && l.storedStateAges {
 				disk.snapshotJob(data)()
 			}
 			return l.journal.close()
@@ -51,6 +51,7 @@ const (
 // loadState restores a new engine from the state on disk. If that state is damaged, past actions are unknown. To be safe,
 // the engine then starts as if all its rate limits had just been reached.
 func (l *engineLoop) loadState() {
+	l.storedState = "" // the stored snapshot may have expired, so it is replaced once
 	var err error
 	if bug := panics.Catch(func() { err = l.restore() }); bug != nil {
 		l.engine = newEngine(&l.cfg)
@@ -71,6 +72,9 @@ func (l *engineLoop) runEngine(ctx context.Context, disk *journalFlusher) {
 	defer timer.Stop()
 	store := time.NewTimer(0)
 	defer store.Stop()
+	expiry := time.NewTimer(time.Hour) // fires when the stored snapshot is too old
+	expiry.Stop()
+	defer expiry.Stop()
 	review, reviewIsSoon := time.NewTimer(time.Hour), false
 	defer review.Stop()
 
@@ -112,10 +116,30 @@ func (l *engineLoop) runEngine(ctx context.Context, disk *journalFlusher) {
 			l.dirty, l.snapshotScheduled = false, false
 			l.publishRuleStates(review) // also catches changes that raise no signal, such as a reading going stale
 			reviewIsSoon = false
-			if data, changed := l.snapshot(); changed && disk.queueSnapshot(data) {
-				l.storedState = snapshotWithoutTime(data)
-			}
+			l.storeSnapshot(disk, expiry)
+		case <-expiry.C:
+			l.storedState, l.dirty = "", true
 		}
+	}
+}
+
+// storeSnapshot queues a snapshot if the stored one is out of date, and sets the timer to the new one's expiry.
+func (l *engineLoop) storeSnapshot(disk *journalFlusher, expiry *time.Timer) {
+	data, changed := l.snapshot()
+	if !changed {
+		return
+	}
+	if !disk.queueSnapshot(data) {
+		l.dirty = true
+		return
+	}
+
+	l.storedState = snapshotWithoutTime(data)
+	var at reflexes.Uptime
+	if at, l.storedStateAges = l.engine.SnapshotExpiry(l.uptime()); l.storedStateAges {
+		expiry.Reset(at - l.uptime())
+	} else {
+		expiry.Stop()
 	}
 }
 
@@ -166,7 +190,6 @@ func (l *engineLoop) restore() error {
 	if state == nil && records == nil {
 		return nil
 	}
-	l.storedState = snapshotWithoutTime(state)
 	return l.engine.Restore(l.uptime(), state, records)
 }
 
@@ -311,7 +334,7 @@ func (l *engineLoop) snapshot() (data []byte, changed bool) {
 	if !l.hasRules {
 		return nil, false // the restored state is incomplete until the rules are set
 	}
-	data, err := l.engine.Snapshot()
+	data, err := l.engine.SnapshotAt(l.uptime())
 	if err != nil {
 		l.log.Warn("store state of reflexes", "error", err)
 		return nil, false

@@ -65,7 +65,10 @@ type life struct {
 	doing func(ctx context.Context, o ApprovedAction) error
 }
 
-func (l *life) clock() (string, time.Duration) { return "boot", time.Since(l.begun) }
+// clock returns the boot clock of a host that booted at l.begun.
+func (l *life) clock() (string, time.Duration) {
+	return "boot of " + l.begun.UTC().Format(time.RFC3339Nano), time.Since(l.begun)
+}
 
 // begin starts an agent on dir with rules.
 func begin(t *testing.T, dir string, begun time.Time, rules ...intent.Reflex) *life {
