@@ -70,6 +70,6 @@ func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
 	if most.Scratch == 0 {
 		return nil
 	}
-	return mesh.WarningsFromTexts(health.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: ganglion restart %[1]s deletes them",
+	return mesh.WarningsFromTexts(health.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: delete them with ganglion exec, or update the app",
 		most.App, topology.DataSize(most.Scratch), most.ScratchDir))
 }

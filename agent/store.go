@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
 // store holds the agent's own files in the data directory. Each file is written whole to a
@@ -138,7 +138,7 @@ func (s *store) removeMeshFiles() error {
 		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding,
 		fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork,
 		fileAddress, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup,
-		dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirProofImage, dirLoads, scratch.DirName, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

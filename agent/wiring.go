@@ -28,9 +28,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
 func (m *meshMember) membership() mesh.Membership {
@@ -131,7 +131,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 
 	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
 	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes,
-		container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
+		scratch.Open(m.store.dir).MeasureApp)
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
@@ -362,6 +362,8 @@ func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
 		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge,
 		Earlier: m.assignments.clearDirOfDeletedApp,
+
+		SaveChangedFiles: func(id workload.CopyID) error { return m.copies.SaveChangedFiles(id) },
 		Runs: func(p topology.Placement) bool {
 			all, _ := m.copies.ReportsWithIndex()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {

@@ -77,7 +77,7 @@ func Catalogue() []Kind {
 		newCatalogueEntry[AppReady](app), newCatalogueEntry[AppUnhealthy](app), newCatalogueEntry[AppExited](app),
 		newCatalogueEntry[AppRestarted](app), newCatalogueEntry[AppStopped](app), newCatalogueEntry[AppMoved](app),
 		newCatalogueEntry[AppFenced](app), newCatalogueEntry[AppNeedsHuman](app), newCatalogueEntry[AppAfterTimeout](app),
-		newCatalogueEntry[AppFilesKept](app), newCatalogueEntry[AppReloaded](app), newCatalogueEntry[AppDataRemoved](app),
+		newCatalogueEntry[AppFilesKept](app), newCatalogueEntry[AppReloaded](app), newCatalogueEntry[AppDataRemoved](app), newCatalogueEntry[AppScratchDropped](app),
 		newCatalogueEntry[AppSelected](app), newCatalogueEntry[AppDeselected](app), newCatalogueEntry[AppDiverted](app), newCatalogueEntry[AppUndiverted](app),
 		newCatalogueEntry[AppExec](app),
 		newCatalogueEntry[AppFilesCopied](app),

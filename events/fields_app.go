@@ -127,6 +127,15 @@ type AppFilesKept struct {
 	More   int      `json:"more,omitempty"` // number of further untouched files
 }
 
+// AppScratchDropped: the host has deleted files that the copy had written outside of its volumes. Empty files, and the files of
+// a job's run or of a one-off command, cause no event.
+type AppScratchDropped struct {
+	Cause string `json:"cause"`          // update, left (the copy has moved or was removed) or crash_loop
+	Bytes int64  `json:"bytes"`          // size of the files
+	More  bool   `json:"more,omitempty"` // there were too many files to measure, so the size is a lower bound
+	Dir   string `json:"dir"`            // the directory in the copy that held most of them
+}
+
 // AppReloaded: the running copy has got new values of its secrets, or new files, without a restart.
 type AppReloaded struct {
 	Pid     int    `json:"pid"`              // id of the copy's first process

@@ -43,15 +43,16 @@ func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
 
 func (AppSelected) EventType() string { return "app.selected" }
 
-func (AppDiverted) EventType() string    { return "app.diverted" }
-func (AppUndiverted) EventType() string  { return "app.undiverted" }
-func (AppDeselected) EventType() string  { return "app.deselected" }
-func (AppFilesKept) EventType() string   { return "app.files_kept" }
-func (AppReloaded) EventType() string    { return "app.reloaded" }
-func (AppNeedsHuman) EventType() string  { return "app.needs_human" }
-func (AppDataRemoved) EventType() string { return "app.data_removed" }
-func (AppExec) EventType() string        { return "app.exec" }
-func (AppFilesCopied) EventType() string { return "app.files_copied" }
+func (AppDiverted) EventType() string       { return "app.diverted" }
+func (AppUndiverted) EventType() string     { return "app.undiverted" }
+func (AppDeselected) EventType() string     { return "app.deselected" }
+func (AppScratchDropped) EventType() string { return "app.scratch_dropped" }
+func (AppFilesKept) EventType() string      { return "app.files_kept" }
+func (AppReloaded) EventType() string       { return "app.reloaded" }
+func (AppNeedsHuman) EventType() string     { return "app.needs_human" }
+func (AppDataRemoved) EventType() string    { return "app.data_removed" }
+func (AppExec) EventType() string           { return "app.exec" }
+func (AppFilesCopied) EventType() string    { return "app.files_copied" }
 
 func (RolloutStarted) EventType() string    { return "rollout.started" }
 func (RolloutProgressed) EventType() string { return "rollout.progressed" }

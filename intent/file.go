@@ -23,7 +23,7 @@ type File struct {
 	Mode    string `json:"mode,omitempty"`  // octal permissions; default: the mode of Source, or "0444"
 	Owner   string `json:"owner,omitempty"` // UID or UID:GID; default: the copy's user
 	// Writable lets the copy change the file. The changes last until the file's declaration changes,
-	// or the copy leaves its host.
+	// and move with the copy.
 	Writable bool   `json:"writable,omitempty"`
 	OnChange string `json:"on_change,omitempty"` // how a copy gets a changed file, with the same values as for a secret; default OnChangeRestart
 }

@@ -41,11 +41,8 @@ type Container struct {
 	// ExtraHosts holds additional entries for the copy's /etc/hosts; see intent.Run.
 	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
-	// Since lets a container's writable layer survive reloads of its configuration, each of which raises Spec.Generation. It
-	// is the generation for which the layer was created. 0 means the current generation.
-	Since uint64 `json:"since,omitempty"`
-	// Clean requests that the container's writable layer be deleted before the container starts. Spec.Equal ignores this
-	// field.
+	// Clean starts the container on an empty writable layer. Otherwise it gets the layer of the copy's previous start, whatever
+	// the version of that was; package scratch decides. Spec.Equal ignores this field.
 	Clean bool `json:"-"`
 }
 
@@ -79,7 +76,7 @@ func (c *Container) equal(o *Container) bool {
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
 		slices.Equal(c.DropCapabilities, o.DropCapabilities) && c.NoNewPrivileges == o.NoNewPrivileges &&
 		slices.Equal(c.Groups, o.Groups) && maps.Equal(c.Ulimits, o.Ulimits) &&
-		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since &&
+		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot &&
 		c.Network == o.Network && c.Hostname == o.Hostname && c.Init == o.Init && c.Seccomp == o.Seccomp && slices.Equal(c.Tmpfs, o.Tmpfs) &&
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
 }

@@ -164,8 +164,9 @@ const (
 	NoteDiverted   CopyEventKind = "diverted"
 	NoteUndiverted CopyEventKind = "undiverted"
 
-	NoteAfterTimeout CopyEventKind = "after_timeout" // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
-	NoteFilesKept    CopyEventKind = "files_kept"    // a volume update left some files as they were; recorded by the Supervisor's caller
+	NoteAfterTimeout   CopyEventKind = "after_timeout"   // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
+	NoteScratchDropped CopyEventKind = "scratch_dropped" // the copy's scratch files were deleted; recorded by the Supervisor's caller
+	NoteFilesKept      CopyEventKind = "files_kept"      // a volume update left some files as they were; recorded by the Supervisor's caller
 )
 
 // CopyEvent is an event in the life of a copy. Its Kind decides which fields are set.

@@ -263,7 +263,9 @@ func (s *Supervisor) onStartFailed(now time.Time, result StartFailed, out *Outpu
 		s.failure.state = StatePending
 		s.retryAt = now.Add(startRetryDelay)
 	default:
+		crashLoop := s.failure.needsCleanStart
 		s.countFailure(now, out)
+		s.failure.needsCleanStart = crashLoop // the program has not run, so its scratch files are not the cause
 	}
 }
 

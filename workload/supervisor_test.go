@@ -83,6 +83,15 @@ func TestCopyThatKeepsFailingLosesItsScratchFiles(t *testing.T) {
 	}
 }
 
+func TestCopyThatCannotStartKeepsItsScratchFiles(t *testing.T) {
+	w := newWorld(t, func() float64 { return 0 })
+	w.refuse = func(int) *StartFailed { return &StartFailed{Kind: FailedNow, Why: "input/output error"} }
+	w.want("v1", 1)
+	if w.run(4 * time.Minute); len(w.cleaned) > 0 || w.refused < 9 {
+		t.Errorf("%d of %d failed starts are clean", len(w.cleaned), w.refused)
+	}
+}
+
 // An hour of crash loop costs at most 70 restarts, for any exit times and jitter. The
 // supervisor never gives up, and calls for a person once per window.
 func TestCrashLoopRestartsAreRateLimited(t *testing.T) {

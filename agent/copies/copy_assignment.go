@@ -82,7 +82,7 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 	}
 	if run := app.Run; run.Image != "" || assigned.id.IsRestoreTest() {
 		assigned.spec.Container = &workload.Container{
-			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since,
+			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID,
 			Network: run.Network, ExtraHosts: run.ExtraHosts, Init: run.Init, Seccomp: run.Seccomp,
 			Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
 			DropCapabilities: run.DropCapabilities, NoNewPrivileges: run.NoNewPrivileges, Groups: run.Groups, Ulimits: run.Ulimits,

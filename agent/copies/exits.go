@@ -81,8 +81,9 @@ type resourceReleaser struct {
 	released bool // the job's resources have been released since its last run
 }
 
-// releaseIfFinished lets the driver free a job's resources, once each time that the job finishes, fails or is stopped.
-func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload.Spec, st workload.Status) {
+// releaseIfFinished lets the driver free a job's resources, once each time that the job finishes, fails or is stopped. It
+// reports whether this is such a time.
+func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload.Spec, st workload.Status) bool {
 	wasReleased := r.released
 	r.released = spec.Once && (st.State == workload.StateStopped || st.State == workload.StateFailed) ||
 		spec.MayEnd && st.State == workload.StateStopped && st.Completed == st.Generation
@@ -91,9 +92,10 @@ func (r *resourceReleaser) releaseIfFinished(ctx context.Context, spec *workload
 			r.cfg.Logger.Warn("release a finished job", "copy", spec.ID.String(), "error", err)
 		}
 	}
+	return r.released && !wasReleased
 }
 
-// releaseUnassigned frees the descriptors, mounts and temporary files of a copy that is no longer assigned to this host. Call it
+// releaseUnassigned frees the descriptors and mounts of a copy that is no longer assigned to this host. Call it
 // before the runner unregisters from the Manager. After that, a new runner could start the same copy and need them.
 func (r *resourceReleaser) releaseUnassigned(ctx context.Context, id workload.CopyID) {
 	if d, ok := r.cfg.Driver.(workload.RestartCacheReleaser); ok {

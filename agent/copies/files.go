@@ -145,6 +145,9 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 	if err == nil {
 		err = disk.Write(ctx, items[disk], user, running)
 	}
+	if err == nil && !running {
+		err = r.restoreChangedFiles(ctx, items[disk])
+	}
 	if err == nil {
 		r.files = writtenFiles{assigned.spec.Generation, binds}
 	}
@@ -235,29 +238,6 @@ func ownerAndMode(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mod
 		owner = appfiles.Owner{UID: uid, GID: gid}
 	}
 	return owner, mode
-}
-
-// ChangedFiles returns, by app, the first writable file that a copy on this host has changed.
-func (m *Manager) ChangedFiles() map[string]string {
-	writable := map[workload.CopyID][]appfiles.DeclaredFile{}
-	m.mu.Lock()
-	for id, o := range m.assignments {
-		for key, file := range o.app.Files {
-			if file.Writable {
-				writable[id] = append(writable[id], appfiles.DeclaredFile{Key: key, Open: o.isFileProvidedWithoutMount(key)})
-			}
-		}
-	}
-	m.mu.Unlock()
-	changed := map[string]string{}
-	for id, items := range writable {
-		for _, it := range items {
-			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.appFilesDir(id).ModifiedSinceWrite(it) {
-				changed[id.App] = it.Key
-			}
-		}
-	}
-	return changed
 }
 
 // expectedWriterOfPath guesses which user will write to a path inside the copy. A container that starts as root often drops

@@ -177,6 +177,8 @@ type Manager struct {
 	pauses        pauseLocks
 	seedMu        sync.Mutex // held while a shared volume is filled from its source
 
+	changedFilesMu sync.Mutex // held while changed files are saved for a move, or restored; locked before mu
+
 	networkMu sync.Mutex // held while a copy's network is looked up or created; locked before mu
 
 	oneOffsChanged chan struct{} // signalled when a one-off command is assigned or has ended; capacity 1
@@ -281,6 +283,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 
 	close(m.adopted)
+	dropped := m.cfg.scratchStore().ListDropped() // before any runner drops files of its own
 	m.loadMissedExits()
 	m.secrets = adoptSecrets(ctx, &m.cfg, adopted)
 	adopted = m.handOverIngressProcesses(adopted)
@@ -301,6 +304,7 @@ func (m *Manager) Run(ctx context.Context) error {
 			if !tidied && m.areAssignmentsConfirmed() {
 				tidied = true
 				m.removeStrayFiles()
+				m.dropStrayScratchFiles(dropped)
 				m.wg.Go(func() { m.cleanUpAfterAdoption(ctx) })
 			}
 		}

@@ -291,6 +291,7 @@ func (r *runner) cleanUpOneOff(ctx context.Context) {
 	if err = errors.Join(err, r.m.cfg.Driver.Purge(ctx, r.id)); err != nil {
 		r.m.log.Warn("clean up after a one-off command", "copy", r.id.ParentCopy().String(), "error", err)
 	}
+	r.scratch.deleteDropped()
 	r.secrets.remove(ctx)
 	r.removeFiles()
 	r.net.release()

@@ -34,6 +34,7 @@ type runner struct {
 	releaser   resourceReleaser
 	secrets    secretFiles
 	files      writtenFiles
+	scratch    scratchFiles
 	net        copyNet
 	dumpLoad   dumpLoader
 
@@ -82,6 +83,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		takenPorts: takenPorts{},
 		releaser:   resourceReleaser{cfg: &m.cfg},
 		secrets:    secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
+		scratch:    scratchFiles{cfg: &m.cfg, id: id},
 		net:        copyNet{m: m, id: id},
 	}
 	r.checks.net = &r.net
@@ -184,7 +186,10 @@ func (r *runner) run(ctx context.Context) {
 		}
 		r.net.release()
 		r.removeFiles()
-		if r.releaser.releaseUnassigned(ctx, r.id); r.m.retireRunner(r) {
+		r.releaser.releaseUnassigned(ctx, r.id)
+		r.scratch.dropAtEnd()
+		r.scratch.deleteDropped()
+		if r.m.retireRunner(r) {
 			r.releaseExitRecord()
 			return
 		}
@@ -253,7 +258,11 @@ func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
 		}
 	}
 	r.publish()
-	r.releaser.releaseIfFinished(ctx, &r.assignment.spec, r.sup.Status())
+	r.scratch.recordOwner(r.sup.Status().Instance)
+	if r.releaser.releaseIfFinished(ctx, &r.assignment.spec, r.sup.Status()) && r.assignment.spec.Once {
+		r.scratch.dropAtEnd()
+	}
+	r.scratch.deleteDropped()
 	return out.Wake
 }
 

@@ -10,12 +10,18 @@ import (
 
 // start starts the copy through the driver. A fast restart (a.Fast) skips the preparation that is known to be done.
 func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
-	if !a.Fast || !r.prepared {
+	checksAll := !a.Fast || !r.prepared
+	if checksAll {
 		r.outbox.flush()
 		r.publish()
 		if fail := r.checkPreconditions(); fail != nil {
 			return *fail
 		}
+	}
+	if err := r.scratch.prepareStart(&r.assignment, a.Clean); err != nil {
+		return startFailed(err)
+	}
+	if checksAll {
 		if r.proof != nil {
 			r.sandboxProof()
 		} else if err := r.m.cfg.Clear(ctx, r.id.ParentCopy(), r.assignment.created); err != nil {
@@ -53,7 +59,7 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 
 	spec := r.net.applyTo(r.assignment.spec)
 	spec.Binds, r.checks.binds, r.sharedVolumeOwners = binds, binds, r.assignment.ownersOfWritableVolumes()
-	if a.Clean && spec.Container != nil {
+	if r.scratch.fresh && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true
 	}
@@ -85,6 +91,7 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return startFailed(err)
 	}
 
+	r.scratch.fresh = false
 	r.lease.trackInstance(h)
 	if leased, kept := h.(workload.Leased); kept {
 		r.lease.forwardMissedLeaseRenewal(ctx, leased)

@@ -57,6 +57,8 @@ type Config struct {
 	// It must not block.
 	Changed func()
 	Logger  *slog.Logger
+	// SaveChangedFiles puts the changed writable files of a stopped copy into its directory, before that is sent. Optional.
+	SaveChangedFiles func(workload.CopyID) error
 }
 
 // Manager manages the volumes of a host's copies: it moves them between hosts, and checks that each copy starts on the right

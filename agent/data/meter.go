@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
 const (
@@ -37,21 +38,20 @@ type DiskUsageMeter struct {
 	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.
 	Changed func() map[string]string
 
-	dirs        []string // parent directories of the copies' directories, which are named <app>/<n>
-	apps        map[string]*measuredApp
-	hasVolumes  func(app string) bool     // whether an app has volumes; nil: none has
-	scratchDirs func(app string) []string // the directories with an app's scratch files; nil: none
-	result      atomic.Pointer[[]api.Stored]
-	copies      atomic.Pointer[map[workload.CopyID]Usage]
+	dirs       []string // parent directories of the copies' directories, which are named <app>/<n>
+	apps       map[string]*measuredApp
+	hasVolumes func(app string) bool          // whether an app has volumes; nil: none has
+	scratch    func(app string) scratch.Usage // measures an app's scratch files; nil: there are none
+	result     atomic.Pointer[[]api.Stored]
+	copies     atomic.Pointer[map[workload.CopyID]Usage]
 
 	// required is the time since which each app must have been measured, or nil. met is the last such time that result meets.
 	required, met atomic.Pointer[time.Time]
 }
 
-// NewDiskUsageMeter returns a DiskUsageMeter for the copies below the given directories. The scratchDirs callback returns where an app's
-// containers store the files that they write outside volumes.
-func NewDiskUsageMeter(dirs []string, hasVolumes func(app string) bool, scratchDirs func(app string) []string) *DiskUsageMeter {
-	return &DiskUsageMeter{dirs: dirs, apps: map[string]*measuredApp{}, hasVolumes: hasVolumes, scratchDirs: scratchDirs}
+// NewDiskUsageMeter returns a DiskUsageMeter for the copies below the given directories.
+func NewDiskUsageMeter(dirs []string, hasVolumes func(app string) bool, measureScratch func(app string) scratch.Usage) *DiskUsageMeter {
+	return &DiskUsageMeter{dirs: dirs, apps: map[string]*measuredApp{}, hasVolumes: hasVolumes, scratch: measureScratch}
 }
 
 // Usage is the size of one copy's files, and the time of the last write.
@@ -140,8 +140,8 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 		a.Bytes, a.files, a.More, a.byCopy = t.Bytes, t.files, t.entriesLeft <= 0, t.byCopy
 		a.measured = scanStart
 		budget -= a.files
-		if m.scratchDirs != nil {
-			budget -= a.measureScratchFiles(m.scratchDirs(app))
+		if m.scratch != nil {
+			budget -= a.setScratchUsage(m.scratch(app))
 		}
 		now, maxInterval := clock(), maxMeasureInterval
 		if m.hasVolumes != nil && m.hasVolumes(app) {
@@ -181,31 +181,12 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 	m.met.Store(required)
 }
 
-// measureScratchFiles measures the scratch files in dirs, and returns their number.
-func (a *measuredApp) measureScratchFiles(dirs []string) int {
-	t := diskUsageCounter{entriesLeft: maxMeasuredFiles, bytesByDir: map[string]int64{}}
-	for _, dir := range dirs {
-		t.addCopy(dir)
+// setScratchUsage notes the size of the app's scratch files if it is large, and returns their number.
+func (a *measuredApp) setScratchUsage(u scratch.Usage) int {
+	if a.Scratch, a.ScratchDir = 0, ""; u.Bytes >= topology.MuchData {
+		a.Scratch, a.ScratchDir = u.Bytes, topology.Clip(u.Dir)
 	}
-	if a.Scratch, a.ScratchDir = 0, ""; t.Bytes >= topology.MuchData {
-		a.Scratch, a.ScratchDir = t.Bytes, topology.Clip(t.largestDir())
-	}
-	return t.files
-}
-
-// largestDir pinpoints where the disk space went. It returns the most specific directory that is at least 90% as big as the
-// biggest one. For example, it returns /var/log rather than /var if logs make up nearly all of /var.
-func (c *diskUsageCounter) largestDir() string {
-	most, best := c.Bytes/10, ""
-	for _, size := range c.bytesByDir {
-		most = max(most, size)
-	}
-	for _, dir := range slices.Sorted(maps.Keys(c.bytesByDir)) {
-		if c.bytesByDir[dir] >= most*9/10 && len(dir) > len(best) {
-			best = dir
-		}
-	}
-	return "/" + best
+	return u.Files
 }
 
 // diskUsageCounter adds up the sizes of files. It visits at most entriesLeft more entries, directories included.
@@ -213,8 +194,7 @@ type diskUsageCounter struct {
 	Usage
 	files       int
 	entriesLeft int
-	byCopy      map[int]Usage    // disk usage of each copy, by copy number
-	bytesByDir  map[string]int64 // bytes below each directory; nil to skip this breakdown
+	byCopy      map[int]Usage // disk usage of each copy, by copy number
 }
 
 // measureCopies adds up the files in the directories of an app's copies. It stops after limit entries, directories included.
@@ -246,11 +226,8 @@ func (c *diskUsageCounter) addCopy(dir string) {
 	}
 	defer root.Close()
 	for dirs := []string{"."}; len(dirs) > 0 && c.entriesLeft > 0; {
-		name, before := dirs[len(dirs)-1], c.Bytes
+		name := dirs[len(dirs)-1]
 		dirs = append(dirs[:len(dirs)-1], c.addDir(root, name)...)
-		for ; c.bytesByDir != nil && c.Bytes > before && name != "."; name = filepath.Dir(name) {
-			c.bytesByDir[name] += c.Bytes - before
-		}
 	}
 }
 

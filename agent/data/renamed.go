@@ -15,8 +15,3 @@ func (m *DiskUsageMeter) Copy(id workload.CopyID) Usage { return m.UsageOfCopy(i
 
 // Deprecated: Use UsageByApp.
 func (m *DiskUsageMeter) List() []api.Stored { return m.UsageByApp() }
-
-// Deprecated: Use NewDiskUsageMeter.
-func NewMeter(dirs []string, hasVolumes func(app string) bool, scratchDirs func(app string) []string) *DiskUsageMeter {
-	return NewDiskUsageMeter(dirs, hasVolumes, scratchDirs)
-}

@@ -92,6 +92,11 @@ func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) 
 	case stepAdopt:
 	}
 
+	if mgr.cfg.SaveChangedFiles != nil {
+		if err := mgr.cfg.SaveChangedFiles(id); err != nil {
+			return nil, err
+		}
+	}
 	if metadata = mgr.metadata.readFromDisk(id); metadata.ID != want.ID {
 		return dirTransferHandler(dir, ""), nil
 	}

@@ -68,6 +68,7 @@ var allowedFields = map[string]string{
 	"events.AppAfterTimeout":   "Apps",
 	"events.AppDeselected":     "Port",
 	"events.AppDiverted":       "Cause",
+	"events.AppScratchDropped": "Cause",
 	"events.AppSelected":       "Port",
 	"events.AppExec":           "By",
 	"events.AppExited":         "Signal",

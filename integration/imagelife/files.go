@@ -213,6 +213,10 @@ func Files(t *testing.T, m Mesh) {
 	s.serves(t, "/word", "two")
 	l.ganglion(t, "undrain", m.Leader.Name)
 	l.ganglion(t, "move", "--yes", "site", m.Leader.Name)
+	l.ganglion(t, "move", "--yes", "plain", m.Leader.Name)
+	s.plainSays(t, `echo again >>$CONF/notes; cat $CONF/notes`, "mine\nagain\n")
+	l.ganglion(t, "move", "--yes", "plain", m.Worker.Name)
+	s.plainSays(t, `cat $CONF/notes`, "mine\nagain\n")
 	contains(t, l.ganglion(t, "rollback", "site"), "added    removed")
 	s.serves(t, "/data/changed", "1", "/data/edited", "mine", "/data/dir/added", "404", "/data/removed", "1", "/pw", "second-value")
 

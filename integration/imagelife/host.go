@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
 // patience bounds each command and each wait. It must hold on a starved machine.
@@ -61,7 +61,7 @@ func (h Host) write(t *testing.T, name string, content []byte) string {
 }
 
 // scratch returns the beginning of the paths of an app's scratch directories.
-func (h Host) scratch(app string) string { return filepath.Join(h.DataDir, container.Dir, app+".") }
+func (h Host) scratch(app string) string { return filepath.Join(h.DataDir, scratch.DirName, app+".") }
 
 // traces lists the scratch directories of an app, and the mount tables that name one.
 func (h Host) traces(app string) (dirs, tables []string) {

@@ -78,11 +78,15 @@ func (a *app) kill(t *testing.T) {
 	a.answer(t, keepsAll)
 }
 
-// restart checks that the image's signal ends the copy, and that restart keeps only the volumes.
+// restart checks that the image's signal ends the copy, and that restart keeps all files, as do stop and start.
 func (a *app) restart(t *testing.T) {
 	a.ganglion(t, "restart", a.name)
 	a.locate(t, a.copy.Pid)
-	a.answer(t, keepsVolumes)
+	a.answer(t, keepsAll)
+	a.ganglion(t, "stop", a.name)
+	a.ganglion(t, "start", a.name)
+	a.locate(t, a.copy.Pid)
+	a.answer(t, keepsAll)
 	a.awaitLog(t, a.stopped)
 	a.await(t, func(out string) error {
 		if out == "" {
@@ -136,12 +140,9 @@ func (a *app) goBack(t *testing.T) {
 	a.answer(t, keepsVolumes)
 }
 
-// afterBoot checks that the copy returns with its volumes.
+// afterBoot checks that the copy returns with all its files.
 func (a *app) afterBoot(t *testing.T) {
-	if !a.Systemd && !a.volume {
-		a.hits = 0 // the boot id is the same, so the scratch files may last
-	}
-	a.answer(t, keepsVolumes)
+	a.answer(t, keepsAll)
 	a.awaitAdopted(t)
 }
 

@@ -29,7 +29,6 @@ var differences = map[string]struct{ page, apply, plan string }{
 	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {
 		page: "and no longer to your directory", apply: "writes will not reach ./backups, ./settings.json, ./site",
 	},
-	`restart: file /outside`: {page: "delete the files outside of volumes", plan: "delete the files outside of volumes"},
 }
 
 func TestDifferencesFromComposeAreDocumented(t *testing.T) {

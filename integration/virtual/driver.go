@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -27,6 +28,7 @@ type lifeDriver struct {
 	entrypoint func(workload.Spec) []string // as Config.Entrypoint
 	fault      func(part string, input any) // as Config.Fault
 	memory     string                       // stands for the tmpfs of files with secrets
+	scratch    scratch.Store
 	disk       *disk
 	once       sync.Once
 	gone       chan struct{}
@@ -36,6 +38,7 @@ func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
 	return &lifeDriver{
 		Driver:           workloadtest.NewMemory(h),
 		DefaultDirLayout: data.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{}),
+		scratch: scratch.Open(filepath.Dir(apps)),
 	}
 }
 
@@ -94,6 +97,12 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 		}
 	}
 
+	if spec.Container != nil {
+		if err := os.MkdirAll(filepath.Join(d.scratch.Dir(spec.ID), scratch.Upper), 0o755); err != nil {
+			return nil, err
+		}
+	}
+
 	h, err := d.Driver.Start(ctx, spec, n)
 	if err != nil {
 		return nil, err
@@ -147,7 +156,7 @@ func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
 	if err := d.ReplaceDir(ctx, id, ""); err != nil {
 		return err
 	}
-	return d.Driver.Purge(ctx, id)
+	return errors.Join(d.scratch.Remove(id), d.Driver.Purge(ctx, id))
 }
 
 // ReplaceDir implements workload.Dirs.

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -186,6 +187,12 @@ func (h *Host) dataDir() string { return filepath.Join(h.dir, "data") }
 
 // CopyDir returns the directory of a copy such as "db/0". Tests write there in the program's place.
 func (h *Host) CopyDir(id string) string { return filepath.Join(h.dataDir(), "apps", id) }
+
+// ScratchDir returns the directory that stands for the root of a copy of an image. It exists from the copy's start, and holds
+// what the copy writes outside of its volumes.
+func (h *Host) ScratchDir(id workload.CopyID) string {
+	return filepath.Join(scratch.Open(h.dataDir()).Dir(id), scratch.Upper)
+}
 
 // rest waits until the last agent has ended completely.
 func (h *Host) rest() {

@@ -71,7 +71,7 @@ func (p *project) noteDifferencesFromDocker() {
 		resolves = "does not resolve"
 	}
 	if p.AllMounts { // it holds for every project, and asks for no action
-		p.addFinding(finding{}, "unlike under Docker, restart and stop delete the files outside of volumes, and a name such as %s %s",
+		p.addFinding(finding{}, "unlike under Docker, a name such as %s %s",
 			clip.Quoted(p.model.Name+"-"+added[0].source.Key+"-1"), resolves)
 	}
 

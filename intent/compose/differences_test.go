@@ -17,13 +17,13 @@ services:
 	again := must(t, src, Options{Direct: true, SecretSets: map[string]string{}, Apps: deployed("shop", first)})
 	for text, always := range map[string]bool{
 		"shop-shell: tty is left out": true, "shop-db: domainname is left out": true,
-		"restart and stop delete the files outside of volumes": false, "start again if they fail: shell. ": false,
+		"resolves only if the Compose file uses it": false, "start again if they fail: shell. ": false,
 	} {
 		if notes := fmt.Sprint(first.Notes); strings.Count(notes, text) != 1 || strings.Contains(fmt.Sprint(again.Notes), text) != always {
 			t.Errorf("%q: first %s, then %s", text, notes, again.Notes)
 		}
 	}
-	if applied := must(t, src, Options{Direct: true, SecretSets: map[string]string{}}); strings.Contains(fmt.Sprint(applied.Notes), "outside of volumes") {
+	if applied := must(t, src, Options{Direct: true, SecretSets: map[string]string{}}); strings.Contains(fmt.Sprint(applied.Notes), "resolves only if") {
 		t.Errorf("an apply prints a remark that asks for no action: %s", applied.Notes)
 	}
 	db, cache := first.Intents.Apps[0], first.Intents.Apps[1]

@@ -86,7 +86,7 @@ func describeMountAt(a intent.App, target string, local bool) (form string, lose
 		return "a path of the host", false
 	}
 	if f, ok := a.Files[target]; ok && f.Writable {
-		return "a copy, whose changes a move discards", true
+		return "a copy, whose changes your next edit discards", true
 	} else if ok {
 		return "a read-only copy", false
 	}

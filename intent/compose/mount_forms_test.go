@@ -63,7 +63,7 @@ func TestEachMountSyntaxIsConverted(t *testing.T) {
 		`a: ["media:/m"]}`:            `media is not shared with other projects`,
 		`a: ["../downloads:/d"]}`:     `../downloads is not shared with other projects`,
 
-		`a: ["./settings.json:/s"], scale: 2}`:     `./settings.json is a copy, whose changes a move discards`,
+		`a: ["./settings.json:/s"], scale: 2}`:     `./settings.json is a copy, whose changes your next edit discards`,
 		`a: ["up:/u:nocopy"]}, b: ["up:/u"]}`:      `nocopy has no effect`,
 		`a: ["./site:/s", "./site/index.php:/i"]}`: `volume "index-php" { path = "/i" source = "./site/index.php" file = "i"`,
 
@@ -93,7 +93,7 @@ const allForms = `a: ["./site:/s", "./movies:/m", "./settings.json:/j", "./app.c
 func TestMountConversionsAreExplainedOnlyOnFirstApplyAndInPlans(t *testing.T) {
 	first := usedCheckout.must(t, allForms, Options{})
 	const want = `[p-a: ./site is a volume that gets your edits; ./movies is a volume that gets no edits; ` +
-		`./settings.json is a volume of one file (add :ro if the app only reads it); ./app.conf is a copy, whose changes a move discards; up is a volume ` +
+		`./settings.json is a volume of one file (add :ro if the app only reads it); ./app.conf is a copy, whose changes your next edit discards; up is a volume ` +
 		`p-b: ./site/img is a volume of p-a ` +
 		`the apps' writes will not reach ./app.conf, ./movies, ./settings.json, ./site, ./site/img, nor a backup of these paths; ` +
 		`x-ganglion: {as: bind} on a mount keeps a real bind mount]`

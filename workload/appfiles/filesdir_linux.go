@@ -55,13 +55,6 @@ func (d FilesDir) Path(file DeclaredFile) string {
 	return filepath.Join(string(d), dir, name)
 }
 
-// ModifiedSinceWrite reports whether a single-file item has been modified since FilesDir.Write wrote it.
-func (d FilesDir) ModifiedSinceWrite(declared DeclaredFile) bool {
-	file, errFile := os.Lstat(d.Path(declared))
-	stamp, errStamp := os.Lstat(filepath.Join(string(d), stampsDir, declared.fingerprintFileName()))
-	return errFile == nil && errStamp == nil && kindOf(file) == File && file.ModTime().After(stamp.ModTime())
-}
-
 func (f DeclaredFile) dirAndName() (dir, name string) {
 	if f.Open {
 		return directAccessDir, f.Key
@@ -154,7 +147,7 @@ func writeItem(ctx context.Context, top *os.Root, item DeclaredFile, running boo
 	}
 	defer root.Close()
 
-	t, stamp := &tree{root: root, flush: item.Writable}, path.Join(stampsDir, item.fingerprintFileName())
+	t, stamp := &tree{root: root, flush: item.Writable}, item.stampPath()
 	existing, err := t.lstat(name)
 	if oldFingerprint, _ := top.ReadFile(stamp); err != nil || existing != nil && string(oldFingerprint) == item.contentFingerprint() {
 		return err
@@ -170,10 +163,7 @@ func writeItem(ctx context.Context, top *os.Root, item DeclaredFile, running boo
 			return err
 		}
 		defer src.root.Close()
-		list, t.write = src.list, func(to *os.File, e Entry) error {
-			e.Path = path.Join(".", strings.TrimPrefix(e.Path, name))
-			return src.copyTo(to, e)
-		}
+		list, t.write = src.list, src.writerBelow(name)
 	}
 	for i, e := range list {
 		list[i].Mode, list[i].Path = item.modeOf(e), path.Join(name, e.Path)
@@ -199,6 +189,9 @@ func writeItem(ctx context.Context, top *os.Root, item DeclaredFile, running boo
 	}
 	if err != nil {
 		return err
+	}
+	if item.Writable {
+		return markUnchanged(top, item)
 	}
 	return top.WriteFile(stamp, []byte(item.contentFingerprint()), 0o600)
 }

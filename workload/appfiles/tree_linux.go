@@ -286,6 +286,14 @@ func (t *tree) sync() error {
 	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
 }
 
+// writerBelow returns a tree's write function for the package's entries, if their paths have been put below name.
+func (s *sourcePackage) writerBelow(name string) func(*os.File, Entry) error {
+	return func(to *os.File, e Entry) error {
+		e.Path = path.Join(".", strings.TrimPrefix(e.Path, name))
+		return s.copyTo(to, e)
+	}
+}
+
 // copyTo copies the content of the package's file e to the given open file.
 func (s *sourcePackage) copyTo(dst *os.File, e Entry) error {
 	f, err := openRegular(s.root, e.PathInPackage())

@@ -21,16 +21,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
-// Dir is the directory in data_dir with the scratch directories of copies, as <app>.<n>/<key>.
-const Dir = "scratch"
-
-// Host manages the scratch directories of a driver's containers. A scratch directory holds the files that a copy writes
-// outside of its volumes. It survives crashes and reloads. The copy gets a new one after an update, a requested restart, or
-// a reboot of the host.
+// Host prepares the directories of a driver's containers, and keeps their name files up to date.
 type Host struct {
 	dir, boot     string
+	scratch       scratch.Store
 	etc           string        // the host's /etc
 	hasContainers chan struct{} // signalled once this host has a copy that runs an image
 	mu            sync.Mutex    // held while name files, such as resolv.conf, are updated
@@ -43,61 +40,21 @@ type Host struct {
 // NewHost returns the Host of a data directory. It creates nothing.
 func NewHost(dataDir string) *Host {
 	boot, _ := bootclock.Read()
-	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", hasContainers: make(chan struct{}, 1), namesChanged: make(chan struct{}, 1)}
-}
-
-func (h *Host) dirOf(id workload.CopyID) string {
-	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
-}
-
-// OverlayUpperDirs returns the overlay's upper directory for each copy of an app. That holds the files that the copy has written
-// outside of its volumes. Copies whose upper layer is on a tmpfs, or that run on a full duplicate of the image, are not
-// covered.
-func (h *Host) OverlayUpperDirs(app string) []string {
-	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // cannot fail: an app's name has no glob characters
-	for i, dir := range dirs {
-		dirs[i] = filepath.Join(h.dir, dir)
+	store := scratch.Open(dataDir)
+	return &Host{
+		dir: string(store), scratch: store, boot: boot, etc: "/etc",
+		hasContainers: make(chan struct{}, 1), namesChanged: make(chan struct{}, 1),
 	}
-	return dirs
 }
 
 // Remove removes the scratch directory of a copy that does not run.
-func (h *Host) Remove(id workload.CopyID) error {
-	if err := os.RemoveAll(h.dirOf(id)); err != nil {
-		return fmt.Errorf("remove the scratch files: %w", err)
-	}
-	return nil
-}
+func (h *Host) Remove(id workload.CopyID) error { return h.scratch.Remove(id) }
 
-// RemoveAllBut removes the scratch directories of all copies but the running ones.
-func (h *Host) RemoveAllBut(running []workload.Handle) error {
-	keep := []string{filepath.Join(h.dir, namesDir)}
-	for _, r := range running {
-		if spec := r.Instance().Spec; spec.Container != nil {
-			keep = append(keep, h.dirOf(spec.ID))
-			wakeup.Send(h.hasContainers)
-		}
+// Adopt makes KeepResolverFilesUpdated serve the containers among the copies that an earlier agent has started.
+func (h *Host) Adopt(running []workload.Handle) {
+	if slices.ContainsFunc(running, func(r workload.Handle) bool { return r.Instance().Spec.Container != nil }) {
+		wakeup.Send(h.hasContainers)
 	}
-	return removeEntriesExcept(h.dir, keep...)
-}
-
-func removeEntriesExcept(dir string, keep ...string) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, e := range entries {
-		if path := filepath.Join(dir, e.Name()); !slices.Contains(keep, path) {
-			err = errors.Join(err, os.RemoveAll(path))
-		}
-	}
-	return err
-}
-
-// RemoveOldScratchDirs removes the scratch directories of a copy's earlier generations. That can take seconds, so drivers first try
-// to start the copy. They call it whether or not that start succeeds.
-func (p *Plan) RemoveOldScratchDirs() {
-	_ = removeEntriesExcept(filepath.Dir(p.Scratch), p.Scratch) // best effort: Host.Remove later reports any files that cannot be removed
 }
 
 // Prepare makes the directories of a copy that does not run, and fills its empty volumes from the image.

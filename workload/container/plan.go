@@ -4,7 +4,6 @@ package container
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,6 +45,8 @@ type Plan struct {
 	// OneOff is set for a one-off command. Such a command shares the directory of a copy that may be running, so it must not
 	// change the owners of the files there.
 	OneOff bool `json:"one_off,omitempty"`
+	// Volatile is set if the scratch files need not survive a power cut: they last for one run, or the copy can write none.
+	Volatile bool `json:"volatile,omitempty"`
 
 	Isolation
 
@@ -103,11 +104,11 @@ func (h *Host) buildContainerPlan(spec workload.Spec, dirs CopyDirs) (*Plan, err
 	}
 
 	c := spec.Container
-	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", cmp.Or(c.Since, spec.Generation)))
 	p := &Plan{
-		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: dirs.Own,
+		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: h.scratch.Dir(spec.ID), Own: dirs.Own,
 		Argv: unpacked.Config.Argv(spec.Command, c.Args), Dir: unpacked.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
 		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff() && !spec.ID.IsRestoreTest(),
+		Volatile: spec.Once || spec.ID.IsOneOff() || c.ReadOnly,
 	}
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname
@@ -139,7 +140,7 @@ func (h *Host) buildContainerPlan(spec workload.Spec, dirs CopyDirs) (*Plan, err
 	}
 
 	err = errors.Join(p.addDevices(c.Devices), p.addDirectoryMounts(spec, dirs), p.addAppBinds(spec))
-	if p.Names = resolverSettingsOf(spec); !p.Names.Own || p.Names.Hostname == "" {
+	if p.Names = resolverSettingsOf(spec, h.boot); !p.Names.Own || p.Names.Hostname == "" {
 		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
 	}
 	return p, err

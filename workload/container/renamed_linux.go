@@ -21,9 +21,6 @@ func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	h.KeepResolverFilesUpdated(ctx, log)
 }
 
-// Deprecated: Use OverlayUpperDirs.
-func (h *Host) Written(app string) []string { return h.OverlayUpperDirs(app) }
-
 // Deprecated: Use ResolverSettings.
 type Names = ResolverSettings
 
@@ -40,9 +37,6 @@ type Places = CopyDirs
 func (p *Plan) Enter(mainProcess workload.Instance, proc Process) (pid, pidfd int, err error) {
 	return p.ExecInContainer(mainProcess, proc)
 }
-
-// Deprecated: Use RemoveOldScratchDirs.
-func (p *Plan) RemoveEarlier() { p.RemoveOldScratchDirs() }
 
 // Deprecated: Use StatBindSources.
 func (p *Plan) Sources() (files []fs.FileInfo) { return p.StatBindSources() }

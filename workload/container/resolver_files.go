@@ -44,13 +44,17 @@ type ResolverSettings struct {
 	// Client is set for a one-off command with its own network. The names of its app then resolve to the app's regular
 	// copies, not to the command's own address.
 	Client bool `json:"client,omitempty"`
+
+	// Boot and Generation identify the start for which the files were made.
+	Boot       string `json:"boot,omitempty"`
+	Generation uint64 `json:"generation,omitempty"`
 }
 
-func resolverSettingsOf(spec workload.Spec) ResolverSettings {
+func resolverSettingsOf(spec workload.Spec, boot string) ResolverSettings {
 	c := spec.Container
 	return ResolverSettings{
-		Client: spec.ID.IsOneOff() && c.NetOf.ID.App == "",
-		App:    cmp.Or(c.NetOf.ID.App, spec.ID.App), Own: c.OwnNetwork(), Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly, Extra: c.ExtraHosts,
+		Client: spec.ID.IsOneOff() && c.NetOf.ID.App == "", Boot: boot, Generation: spec.Generation,
+		App: cmp.Or(c.NetOf.ID.App, spec.ID.App), Own: c.OwnNetwork(), Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly, Extra: c.ExtraHosts,
 	}
 }
 
@@ -149,8 +153,8 @@ func containerResolvConf(hostResolvConf []byte) string {
 	return text
 }
 
-// prepareResolverFiles makes a copy's own hosts, hostname and resolv.conf files. If an earlier start has made them, it only
-// updates the hosts file.
+// prepareResolverFiles makes a copy's own hosts, hostname and resolv.conf files. After a crash of the copy, it only updates
+// the hosts file. After a requested restart or a reboot it makes all anew: they may be outdated, or cut short by a power cut.
 func (h *Host) prepareResolverFiles(p *Plan) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -159,8 +163,11 @@ func (h *Host) prepareResolverFiles(p *Plan) error {
 	}
 
 	dir := filepath.Join(p.Scratch, dirNames)
-	if _, err := os.Lstat(dir); err != nil {
-		if err = h.createResolverFiles(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.WriteFailureReason(err) == "") {
+	if made, err := readResolverSettings(dir); err != nil || made.Boot != p.Names.Boot || made.Generation != p.Names.Generation {
+		if err = os.RemoveAll(dir); err == nil {
+			err = h.createResolverFiles(dir, p.Names)
+		}
+		if err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.WriteFailureReason(err) == "") {
 			return fmt.Errorf("make the name files: %w", err)
 		}
 		return nil // A full disk is tolerated for a container on the host's network. It then sees the host's hosts, hostname and resolv.conf instead of its own.
@@ -239,15 +246,23 @@ func (h *Host) updateAllHostsFiles() (first error) {
 func (h *Host) updateHostsFromSavedConfig(dir string) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	about, err := os.ReadFile(filepath.Join(dir, fileAbout))
+	n, err := readResolverSettings(dir)
+	if errors.As(err, new(*json.SyntaxError)) { // damaged by a power cut, so the copy has not started since
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	var n ResolverSettings
-	if err := json.Unmarshal(about, &n); err != nil {
-		return err
-	}
 	return h.updateHostsFile(dir, n)
+}
+
+// readResolverSettings returns the settings from which the name files in dir were made.
+func readResolverSettings(dir string) (n ResolverSettings, err error) {
+	about, err := os.ReadFile(filepath.Join(dir, fileAbout))
+	if err == nil {
+		err = json.Unmarshal(about, &n)
+	}
+	return n, err
 }
 
 // cloneResolverFiles clones mounts for the copy's own hosts, hostname and resolv.conf files. A copy that an earlier release has

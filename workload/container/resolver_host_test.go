@@ -90,6 +90,19 @@ func TestEachCopyGetsItsOwnResolverFiles(t *testing.T) {
 	says(t, namespace(t, p), showHosts, later) // as a launcher mounts it, without an agent
 }
 
+func TestNameFilesAreMadeAnewAfterARestartOrAReboot(t *testing.T) {
+	h, p := NewHost(t.TempDir()), &Plan{Scratch: t.TempDir(), Names: ownNames}
+	hostname := filepath.Join(p.Scratch, dirNames, "hostname")
+	for _, change := range []func(){func() { p.Names.Generation++ }, func() { p.Names.Boot = "next" }} {
+		must(t, h.prepareResolverFiles(p), os.WriteFile(hostname, nil, 0o600))
+		change()
+		must(t, h.prepareResolverFiles(p))
+		if text, err := os.ReadFile(hostname); string(text) != "web\n" {
+			t.Errorf("with %+v, hostname has %q, %v", p.Names, text, err)
+		}
+	}
+}
+
 func TestContainerStartDoesNotWaitForAllHostsFilesToBeUpdated(t *testing.T) {
 	const copies = 100
 	h := NewHost(t.TempDir())

@@ -10,21 +10,27 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/scratch"
 )
 
 // The directories in a scratch directory.
 const (
-	dirMerged = "root"   // the mount point of the copy's root
-	dirUpper  = "upper"  // the overlay's upper layer
-	dirWork   = "work"   // the overlay's work directory
-	dirMemory = "memory" // mount point of a tmpfs for the upper and work directories, if the disk is unsuitable
-	dirCopy   = "copy"   // a full copy of the image, used as the root if no overlay works
+	dirMerged = "root"        // the mount point of the copy's root
+	dirUpper  = scratch.Upper // the overlay's upper layer
+	dirWork   = "work"        // the overlay's work directory
+	dirMemory = "memory"      // mount point of a tmpfs for the upper and work directories, if the disk is unsuitable
+	dirCopy   = "copy"        // a full copy of the image, used as the root if no overlay works
 )
 
-// tunedOptions are mount options that make an overlay cheap. With "volatile" it never syncs: a scratch directory lasts only
-// one boot, and the end of a copy would otherwise flush the whole disk. With "metacopy", a chown does not copy a file's
-// content to the upper layer.
-const tunedOptions = ",index=off,volatile,metacopy=on"
+// tunedOptions returns mount options that make an overlay cheap. With "metacopy", a chown does not copy a file's content to
+// the upper layer. With "volatile", the end of a copy does not flush the disk, but neither does the copy's own fsync.
+func (p *Plan) tunedOptions() string {
+	if p.Volatile {
+		return ",index=off,metacopy=on,volatile"
+	}
+	return ",index=off,metacopy=on"
+}
 
 // enterRoot mounts the copy's root file system, and makes it the root of the calling thread.
 func (p *Plan) enterRoot() error {
@@ -91,7 +97,7 @@ func (p *Plan) mountOverlay(dir, root string) error {
 
 	escape := strings.NewReplacer(`\`, `\\`, ",", `\,`, ":", `\:`).Replace
 	options := "lowerdir=" + escape(p.Tree) + ",upperdir=" + escape(upper) + ",workdir=" + escape(work)
-	if err := mount("overlay", root, "overlay", p.nodevFlag(), options+tunedOptions); !overlayRefused(err) {
+	if err := mount("overlay", root, "overlay", p.nodevFlag(), options+p.tunedOptions()); !overlayRefused(err) {
 		return err
 	}
 	return mount("overlay", root, "overlay", p.nodevFlag(), options)

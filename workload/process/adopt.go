@@ -60,9 +60,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 
 	handles, err := a.registerAdoptedCopies()
 	if err == nil {
-		if err := d.dirs.containers.RemoveAllBut(handles); err != nil {
-			d.log.Warn("clean up after copies of images", "error", err)
-		}
+		d.dirs.containers.Adopt(handles)
 	}
 	return handles, err
 }

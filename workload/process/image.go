@@ -59,9 +59,6 @@ func (c *preparedContainer) prepareDirs() (err error) {
 // start starts the copy's process in its container. It builds the mount namespace at the first start, and again if the
 // secrets directory or a bind source was replaced.
 func (c *preparedContainer) start(l *launchRequest, proc container.Process) (err error) {
-	if !c.ready {
-		defer c.plan.RemoveOldScratchDirs()
-	}
 	if err := c.prepareDirs(); err != nil {
 		return err
 	}

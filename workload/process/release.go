@@ -4,14 +4,13 @@ package process
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Release implements workload.RestartCacheReleaser. It frees the resources of a copy that has exited: open files, the cgroup and the
-// container's scratch files. It keeps the copy's last handle as proof of the exit, so that the next start need not scan
+// container's mounts. It keeps the copy's last handle as proof of the exit, so that the next start need not scan
 // /proc for a running instance.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	s, err := d.getOrCreateCopyState(id)
@@ -27,5 +26,5 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
 	d.out.StopWatchingCopy(id)
-	return errors.Join(s.dropPreparedStart(nil), d.dirs.containers.Remove(id))
+	return s.dropPreparedStart(nil)
 }

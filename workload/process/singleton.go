@@ -85,7 +85,6 @@ func (d *Driver) startSingletonCopy(ctx context.Context, s *copyState, spec work
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
 	if p.image != nil {
-		defer p.image.plan.RemoveOldScratchDirs()
 		if err := p.image.prepareDirs(); err != nil {
 			return nil, p.explainStartError(err)
 		}

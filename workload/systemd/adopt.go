@@ -71,9 +71,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	})
 
 	d.removeStaleDropIns(known)
-	if err := d.dirs.containers.RemoveAllBut(handles); err != nil {
-		d.log.Warn("clean up after copies of images", "error", err)
-	}
+	d.dirs.containers.Adopt(handles)
 	return handles, d.dirs.removeUnitFilesExcept(known)
 }
 

@@ -74,7 +74,6 @@ func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
 	// Do not lock s.mu here. Driver.Forget gives up if that mutex is held, and would leave the ended unit loaded.
 	if h := s.current.Load(); h == nil || h.hasEnded() {
 		d.out.StopWatchingCopy(id)
-		return d.dirs.containers.Remove(id)
 	}
 	return nil
 }

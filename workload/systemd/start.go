@@ -37,9 +37,6 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}
-		if s.prep.image != nil {
-			defer s.prep.image.plan.RemoveOldScratchDirs()
-		}
 	}
 
 	if err := program.CheckRuntimeDir(spec); err != nil {

@@ -115,8 +115,8 @@ func testImageProcess1(t *testing.T, b *bench) {
 	b.stop(h, 0)
 }
 
-// testImageScratch: what a copy writes outside of its volumes survives a restart, also by the next
-// agent, but not a new generation. The image stays as it is, and the host sees no mount.
+// testImageScratch: what a copy writes outside of its volumes survives a crash, a stop and a new generation, also over a
+// restart of the agent, but not a clean start. The image stays as it is, and the host sees no mount.
 func testImageScratch(t *testing.T, b *bench) {
 	s := b.spec("web", 1, b.p.Sleep)
 	s.User = "root"
@@ -136,19 +136,25 @@ func testImageScratch(t *testing.T, b *bench) {
 		t.Errorf("the host has mounts of the copy (%v):\n%s", err, mounts)
 	}
 	b.stop(h, 0)
+	if d, ok := b.d.(workload.RestartCacheReleaser); ok {
+		if err := d.Release(b.ctx(), s.ID); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.restart()
 	s.Generation++
 	h = b.start(s, 1)
+	says(b, s, "cat /srv/seed/first; grep -c ' / .*volatile' /proc/self/mounts || true", "kept\n0") // a volatile overlay ignores fsync
+	b.stop(h, 0)
+
+	s.Container = new(*s.Container)
+	s.Container.Clean = true
+	h = b.start(s, 2)
 	says(b, s, "cat /srv/seed/first", "from the image")
-	left := func() []string { dirs, _ := filepath.Glob(scratch + "/web*/*"); return dirs }
-	if b.stop(h, 0); len(left()) != 1 {
-		t.Errorf("scratch directories %q, want that of the last generation", left())
-	}
-	if err := b.d.Purge(b.ctx(), s.ID); err != nil || len(left()) != 0 {
-		t.Errorf("purge: %v, and %q are left", err, left())
-	}
-	b.stop(b.start(s, 1), 0)
-	if b.restart(); len(left()) != 0 {
-		t.Errorf("the next agent keeps %q of a copy that has ended", left())
+	b.stop(h, 0)
+	err := b.d.Purge(b.ctx(), s.ID)
+	if left, _ := filepath.Glob(scratch + "/web*"); err != nil || len(left) != 0 {
+		t.Errorf("purge: %v, and %q are left", err, left)
 	}
 }
 

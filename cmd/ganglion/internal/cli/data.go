@@ -55,11 +55,11 @@ func warnOfUndeclaredData(c *cli, list []topology.AppData) {
 
 func undeclaredDataLine(d topology.AppData) string {
 	if d.File != "" {
-		return fmt.Sprintf("%s has changed its file %q on %s: a move or a new version of that file discards the changes. "+
+		return fmt.Sprintf("%s has changed its file %q on %s: a new version of that file discards the changes. "+
 			"Save them with ganglion exec, and make the file a volume; in a Compose file, add x-ganglion: {as: data} to its mount.", d.App, d.File, d.Host)
 	}
 	if d.Scratch != "" {
-		return fmt.Sprintf("%s has written %s of scratch files on %s, most of them in %q: a restart, an update or a move deletes them. "+
+		return fmt.Sprintf("%s has written %s of scratch files on %s, most of them in %q: an update or a move deletes them. "+
 			"Declare a volume with that path for what must last.", d.App, appDataSizeText(d), d.Host, d.Scratch)
 	}
 	return fmt.Sprintf("%s has written %s on %s and has no volume: a move leaves that behind. Declare volume \"data\" {} in the app, and it stays with its data.",

@@ -1,0 +1,165 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// scratchCopy is the only copy of an app that runs an image.
+type scratchCopy struct {
+	t   *testing.T
+	m   *virtual.Mesh
+	app string
+}
+
+// locate waits until the copy runs, and returns its host and its instance.
+func (c scratchCopy) locate() (*virtual.Host, workload.Instance) {
+	c.t.Helper()
+	virtual.Sleep(30 * time.Second)
+	for _, h := range c.m.Up() {
+		for _, inst := range h.Kernel().Running() {
+			if inst.Spec.ID.App == c.app {
+				return h, inst
+			}
+		}
+	}
+	c.t.Fatalf("%s does not run", c.app)
+	return nil, workload.Instance{}
+}
+
+func (c scratchCopy) notesPath() string {
+	h, inst := c.locate()
+	return filepath.Join(h.ScratchDir(inst.Spec.ID), "app", "notes")
+}
+
+func (c scratchCopy) write() {
+	c.t.Helper()
+	path := c.notesPath()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte("notes"), 0o644)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// check checks whether the copy has its notes, and the causes of all drops so far.
+func (c scratchCopy) check(after string, kept bool, causes ...string) {
+	c.t.Helper()
+	if _, err := os.Stat(c.notesPath()); (err == nil) != kept {
+		c.t.Errorf("after %s: %v, want the notes kept: %v", after, err, kept)
+	}
+	got, _ := onMesh(c.t, c.m, "", "events", "-o", "json", "--since", "24h", "app.*.*.scratch_dropped")
+	var seen []string
+	for line := range strings.Lines(got.out) {
+		_, rest, _ := strings.Cut(line, `{"cause":"`)
+		cause, _, _ := strings.Cut(rest, `","bytes":5,"dir":"/app"}`)
+		seen = append(seen, cause)
+	}
+	if !slices.Equal(seen, causes) {
+		c.t.Errorf("after %s, want the events %q:\n%s%s", after, causes, got.out, got.errs)
+	}
+}
+
+func otherHost(m *virtual.Mesh, h *virtual.Host) string {
+	return m.Hosts[(slices.Index(m.Hosts, h)+1)%len(m.Hosts)].Name
+}
+
+func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 2, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		c := scratchCopy{t, m, "shop-web"}
+		apply := func(release, conf string) {
+			keys := "environment: {RELEASE: '" + release + "'}, volumes: [{type: bind, source: ./conf, target: /conf, read_only: true, x-ganglion: {on_change: none}}]"
+			expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("web", keys), "conf", conf))
+		}
+		apply("1", "a")
+		apply("2", "a")
+		c.check("an update of a copy that has written nothing", false)
+
+		c.write()
+		expect(t, m, 0, "", "", "restart shop")
+		c.check("restart", true)
+
+		h, before := c.locate()
+		expect(t, m, 0, "", "", "stop shop")
+		h.Kill()
+		h.Start()
+		virtual.Sleep(time.Minute)
+		expect(t, m, 0, "", "", "start shop")
+		c.check("stop, a restart of the agent, and start", true)
+
+		h.Crash()
+		h.Start()
+		c.check("a power cut", true)
+
+		_, before = c.locate()
+		apply("2", "b")
+		if _, now := c.locate(); now.Pid != before.Pid {
+			t.Fatal("a file with on_change: none has restarted the copy")
+		}
+		expect(t, m, 0, "", "", "restart shop")
+		c.check("a reload and restart", true)
+
+		apply("3", "b")
+		c.check("an update", false, "update")
+
+		c.write()
+		for range 150 {
+			h.Kernel().Exit(before.Spec.ID, 1)
+			virtual.Sleep(time.Second)
+		}
+		virtual.Sleep(time.Minute)
+		c.check("a crash loop", false, "update", "crash_loop")
+
+		c.write()
+		expect(t, m, 0, "", "", "move --yes shop-web "+otherHost(m, h))
+		c.check("a move", false, "update", "crash_loop", "left")
+		if left, _ := filepath.Glob(filepath.Join(h.Disk(), "data", "scratch", "*shop-web*")); left != nil {
+			t.Errorf("the old host has %v", left)
+		}
+	})
+}
+
+func TestScratchFilesOfACopyThatLeftItsHostWhileThatWasOffAreDroppedWithAnEvent(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 3, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		c := scratchCopy{t, m, "shop-web"}
+		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("web", "")))
+		c.write()
+		h, _ := c.locate()
+		h.Crash()
+		virtual.Sleep(2 * time.Minute)
+		h.Start()
+		c.check("the return of the host", false, "left")
+	})
+}
+
+func TestChangedWritableFileMovesWithItsCopy(t *testing.T) {
+	for name, more := range map[string]string{"with a volume": ", data:/data"} {
+		t.Run(name, func(t *testing.T) {
+			projectMesh(t, virtual.Config{Hosts: 2, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+				c := scratchCopy{t, m, "shop-web"}
+				conf := func() (*virtual.Host, string) {
+					h, inst := c.locate()
+					return h, inst.Spec.ToHostPath("/etc/app.conf")
+				}
+				expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("web", "volumes: [./app.conf:/etc/app.conf"+more+"]")+dataVolume, "app.conf", "declared"))
+				h, path := conf()
+				if err := os.WriteFile(path, []byte("mine"), 0o644); err != nil {
+					t.Fatal(err)
+				}
+				for _, line := range []string{"move --yes shop-web " + otherHost(m, h), "restart shop", "move --yes shop-web " + h.Name} {
+					virtual.Sleep(10 * time.Second)
+					expect(t, m, 0, "", "", line)
+					_, path := conf()
+					text, _ := os.ReadFile(path)
+					want(t, "the file after "+line, string(text), "mine")
+				}
+			})
+		})
+	}
+}
