@@ -36,6 +36,9 @@ func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
 		return m != nil && m.data.IsTrashEntryInUse(e)
 	}
 	for next := expireEvery; sleep.For(ctx, next); {
+		if err := a.driver.removed.SaveDeadlines(); err != nil {
+			a.cfg.Logger.Debug("save the deadlines of kept data", "error", err)
+		}
 		if next = expireEvery; data.Expire(a.driver.removed, needed, a.cfg.Logger) {
 			next = expireNext
 		}

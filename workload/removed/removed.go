@@ -38,8 +38,9 @@ type Entry struct {
 
 // Store keeps the removed directories of copies until they are deleted. Its methods may be called from any goroutine.
 type Store struct {
-	dirs   []string
-	notify atomic.Pointer[func(Entry)]
+	dirs      []string
+	notify    atomic.Pointer[func(Entry)]
+	deadlines deadlines
 }
 
 // Open returns a Store for removing copy directories under the given parent directories, such as data_dir/apps. It creates
@@ -54,6 +55,7 @@ func Open(appsDirs ...string) *Store {
 	for _, dir := range appsDirs {
 		s.dirs = append(s.dirs, filepath.Join(dir, "."+dirName))
 	}
+	s.deadlines.clock = readClocks(time.Now())
 	return s
 }
 
@@ -82,11 +84,12 @@ func (s *Store) SoftDeleteDir(root *os.Root, relPath, app, entryName string) err
 		return nil
 	}
 
-	now := time.Now()
+	now, _ := s.deadlines.clock()
 	path, err := s.moveAside(root, relPath, filepath.Join(app, entryName+"-"+now.UTC().Format(timeLayout)))
 	if err != nil {
 		return fmt.Errorf("keep the data of %s/%s in %s: %w; move %s away yourself", app, entryName, s.Dir(), err, filepath.Join(root.Name(), relPath))
 	}
+	_ = s.SaveDeadlines() // the next call tries again
 	if f := s.notify.Load(); f != nil {
 		(*f)(Entry{App: app, Part: entryName, Path: path, Until: now.Add(Keep)})
 	}
@@ -197,7 +200,17 @@ func removeAll(root *os.Root, name string) error {
 }
 
 // List returns the removed directories that are still kept, oldest first.
-func (s *Store) List() (out []Entry) {
+func (s *Store) List() []Entry {
+	s.deadlines.mu.Lock()
+	defer s.deadlines.mu.Unlock()
+	list := s.readEntries()
+	s.deadlines.correct(s.deadlinesPath(), list)
+	slices.SortStableFunc(list, func(a, b Entry) int { return a.Until.Compare(b.Until) })
+	return list
+}
+
+// readEntries returns the removed directories, with the deadlines that follow from their names.
+func (s *Store) readEntries() (out []Entry) {
 	var seen []fs.FileInfo // two paths may lead to one directory
 	for _, dir := range s.dirs {
 		info, err := os.Stat(dir)
@@ -217,7 +230,6 @@ func (s *Store) List() (out []Entry) {
 			}
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Entry) int { return a.Until.Compare(b.Until) })
 	return out
 }
 
@@ -240,6 +252,7 @@ func (s *Store) Delete(e Entry) error {
 	if err := removeAll(root, name); err != nil {
 		return fmt.Errorf("delete %s: %w", e.Path, err)
 	}
-	_ = os.Remove(dir) // fails, as it should, while the app has other entries
+	_ = os.Remove(dir)    // fails, as it should, while the app has other entries
+	_ = s.SaveDeadlines() // removes its file with the last entry
 	return nil
 }
