@@ -15,15 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxRuns limits the attempts of a backup of files in use. Such a backup starts again whenever a directory vanishes during
-// it.
+// maxRuns limits the attempts of a backup of files in use. If each of them is spoiled, the backup fails.
 const maxRuns = 5
 
 // VanishedFiles describes the entries that were removed or renamed during a backup, and so are not in it.
 type VanishedFiles struct {
 	Count     int
 	Example   string // path of one vanished entry, relative to Backup.Dir
-	Directory bool   // whether Example names a directory; true only after all retries were used up
+	Directory bool   // whether Example names a directory; a backup that lacks one fails
 }
 
 // String describes what the backup lacks. It returns "" if nothing has vanished.
@@ -31,8 +30,6 @@ func (v VanishedFiles) String() string {
 	switch {
 	case v.Count == 0:
 		return ""
-	case v.Directory:
-		return fmt.Sprintf("it lacks the directory %s: one was renamed or removed in each of %d runs; back up a mirror instead", v.Example, maxRuns)
 	case v.Count == 1:
 		return "it lacks " + v.Example + ", which was removed meanwhile"
 	}
@@ -62,7 +59,10 @@ func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *
 		}
 
 		uid, _ := ownerOf(root)
-		accepted := err == nil && (!s.Vanished.Directory && uid == b.UID || run == maxRuns)
+		accepted := err == nil && !s.Vanished.Directory && uid == b.UID
+		if err == nil && !accepted && run == maxRuns {
+			err = spoiledRunsError(s.Vanished)
+		}
 		if !accepted && s.ID != "" {
 			incomplete = append(incomplete, s)
 		}
@@ -80,6 +80,18 @@ func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *
 			}
 			return Snapshot{}, err
 		}
+	}
+}
+
+// spoiledRunsError is the error of a backup whose runs were all spoiled, given what the last one lacks.
+func spoiledRunsError(last VanishedFiles) *Error {
+	cause := "the files got another owner"
+	if last.Directory {
+		cause = "the directory " + last.Example + " was renamed or removed"
+	}
+	return &Error{
+		Cause:  fmt.Sprintf("the files changed too much in each of %d runs: in the last, %s", maxRuns, cause),
+		Remedy: "remove backup.files to back up a mirror instead",
 	}
 }
 

@@ -135,18 +135,26 @@ func TestFilesThatVanishDuringABackupAreDetected(t *testing.T) {
 	}
 }
 
-// Before each run, a script renames the directory that the listing has just seen.
-func TestBackupReportsADirectoryThatIsRenamedDuringEveryAttempt(t *testing.T) {
-	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
-	must(t, os.Mkdir(b.Dir+"/state/album", 0o700))
-	wrapRestic(t, `case $* in *backup*) mv state/album* "$(echo state/album*)+" ;; esac`)
-	b.InUse = true
-	made, err := r.Backup(t.Context(), b)
-	if want := (VanishedFiles{Count: 1, Example: "state/album" + strings.Repeat("+", maxRuns-1), Directory: true}); err != nil || made.Vanished != want {
-		t.Errorf("got %#v, %v; want %#v", made.Vanished, err, want)
-	}
-	if left, _ := os.ReadDir(r.Location + "/snapshots"); len(left) != 1 {
-		t.Errorf("the repository has %d snapshots", len(left))
+// Before each run, a script changes what the listing has just seen.
+func TestBackupFailsIfEveryRunIsSpoiled(t *testing.T) {
+	for cause, script := range map[string]string{
+		"the directory state/album++++ was renamed": `mv state/album* "$(echo state/album*)+"`,
+		"the files got another owner":               `chown $(($(stat -c %u .) + 1)) .`,
+	} {
+		t.Run(cause, func(t *testing.T) {
+			if strings.HasPrefix(script, "chown") {
+				tiertest.NeedRoot(t, "to change the owner of files")
+			}
+			r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
+			must(t, os.Mkdir(b.Dir+"/state/album", 0o700))
+			wrapRestic(t, `case $* in *backup*) `+script+` ;; esac`)
+			b.InUse = true
+			_, err := r.Backup(t.Context(), b)
+			wantError(t, err, KindOther, cause, "back up a mirror")
+			if left, _ := os.ReadDir(r.Location + "/snapshots"); len(left) != 0 {
+				t.Errorf("the repository has %d snapshots", len(left))
+			}
+		})
 	}
 }
 
