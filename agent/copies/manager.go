@@ -207,6 +207,7 @@ type Manager struct {
 	runners              map[workload.CopyID]*runner
 	oneOffs              map[uint64]*assignedOneOff
 	oneOffIDs            map[workload.CopyID]bool // ids of temporary copies, which run one-off commands or proofs
+	oneOffWriters        oneOffWriters
 	changed              chan struct{}
 }
 
@@ -238,6 +239,7 @@ func New(cfg Config) (*Manager, error) {
 		changed:       make(chan struct{}),
 
 		oneOffs: map[uint64]*assignedOneOff{}, oneOffIDs: map[workload.CopyID]bool{}, oneOffsChanged: make(chan struct{}, 1),
+		oneOffWriters: oneOffWriters{dirs: map[workload.CopyID][]workload.CopyID{}, starts: map[workload.CopyID]uint64{}},
 	}, nil
 }
 

@@ -48,6 +48,29 @@ type assignedOneOff struct {
 	cancel     context.CancelCauseFunc // set while the command runs
 }
 
+// oneOffWriters records which directories of copies the one-off commands can write to. Manager.mu guards it.
+type oneOffWriters struct {
+	dirs   map[workload.CopyID][]workload.CopyID // the owners of those directories, by the id of a running one-off
+	starts map[workload.CopyID]uint64            // how many one-offs have begun on a directory, by its owner
+}
+
+func (w oneOffWriters) add(oneOff workload.CopyID, owners []workload.CopyID) {
+	w.dirs[oneOff] = owners
+	for _, owner := range owners {
+		w.starts[owner]++
+	}
+}
+
+// oneOffStarts returns a number that rises with each one-off command that can write to the directory of one of the copies.
+func (m *Manager) oneOffStarts(ids ...workload.CopyID) (n uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, id := range ids {
+		n += m.oneOffWriters.starts[id]
+	}
+	return n
+}
+
 // setOneOffs updates the list of ad-hoc user commands that the leader allows on this host. It cancels running commands that
 // are no longer listed. The caller holds mu.
 func (m *Manager) setOneOffs(s topology.HostAssignments) {
@@ -128,6 +151,9 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 		r.assignment.spec.Container.NoRoot = o.noRoot
 	}
 	makePipesOpenable(c)
+	m.mu.Lock()
+	m.oneOffWriters.add(r.id, append(r.assignment.ownersOfWritableVolumes(), r.id.ParentCopy()))
+	m.mu.Unlock()
 
 	req.Begins(r.id.ParentCopy())
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
@@ -182,6 +208,7 @@ func (m *Manager) releaseOneOff(o *assignedOneOff, id workload.CopyID) {
 	defer m.mu.Unlock()
 	o.cancel, o.due = nil, time.Time{}
 	delete(m.oneOffIDs, id)
+	delete(m.oneOffWriters.dirs, id)
 	m.notifyChanged()
 	wakeup.Send(m.oneOffsChanged)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Pause suspends the given copies so that their data can be snapshotted. It also suspends other copies that mount their
-// volumes for writing, and delays new exec commands. Stopped or unknown copies can be paused too. The pause lasts until the
+// Pause suspends the given copies so that their data can be snapshotted. It also suspends the other copies and the one-off
+// commands that can write to their volumes, and delays new exec commands. Stopped or unknown copies can be paused too. The pause lasts until the
 // caller calls Resume on the result, or until the time limit. Resume returns an error if the data may have changed
 // meanwhile: the limit passed (workload.ErrPauseLimit), or a copy started, stopped or exited.
 //
@@ -30,11 +30,15 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 		return p, fmt.Errorf("pause %s: wait for the adoption of copies: %w", ids[0], ctx.Err())
 	}
 
+	oneOffStarts := m.oneOffStarts(ids...)
 	writers := m.copiesWritingToDirsOf(ids)
 	var ends []func() error
 	finish := sync.OnceValue(func() (err error) {
 		for _, end := range slices.Backward(ends) {
 			err = cmp.Or(end(), err)
+		}
+		if err == nil && m.oneOffStarts(ids...) != oneOffStarts {
+			return fmt.Errorf("pause %s: a one-off command has begun to use a paused volume", ids[0])
 		}
 		if err == nil && slices.ContainsFunc(m.copiesWritingToDirsOf(ids), func(w workload.CopyID) bool { return !slices.Contains(writers, w) }) {
 			return fmt.Errorf("pause %s: another copy has begun to use a paused volume", ids[0])

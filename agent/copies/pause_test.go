@@ -3,11 +3,13 @@ package copies
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -95,6 +97,56 @@ func TestHungCopyIsFoundUnhealthyEvenIfItIsPausedRepeatedly(t *testing.T) {
 		_ = resume()
 		if told := r.told(db); !slices.Contains(told, "unhealthy") {
 			t.Errorf("events %q of a copy that hangs", told)
+		}
+	})
+}
+
+func TestPauseCoversOneOffCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.cfg.EndOneOff = func(context.Context, uint64) error { return nil }
+		r.boot()
+		defer r.kill()
+
+		db := copyOf("db", 0)
+		borrower := assign("backup", 0, 1, func(a *topology.Assignment) {
+			a.Spec.Volumes = map[string]intent.Volume{"data": {From: "db"}}
+			a.Borrowed = []topology.Borrowed{{Volume: "data", Lender: topology.CopyKey(db), Data: topology.Data{ID: 1}}}
+		})
+		orders := []topology.OneOffOrder{{ID: 1, Assignment: assign("db", 0, 1)}, {ID: 2, Assignment: borrower}}
+		r.m.Set(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, OneOffs: orders})
+		synctest.Wait()
+
+		for _, order := range orders {
+			id := workload.CopyID(order.Assignment.Placement.Key()).OneOff(1)
+			run := func() (end func()) {
+				ctx, cancel := context.WithCancel(t.Context())
+				req := OneOff{ID: order.ID, App: id.App, Begins: func(workload.CopyID) {}, Waits: func(string) {}}
+				go r.m.RunOneOff(ctx, req, workload.Command{Stdin: os.Stdin, Stdout: os.Stdin, Stderr: os.Stdin})
+				synctest.Wait()
+				return func() {
+					cancel()
+					pass(time.Second)
+				}
+			}
+			before, _ := r.m.WritersStopped(nil, db)
+			earlier := r.pause(db, time.Minute)
+			end := run()
+			if earlier() == nil {
+				t.Errorf("the pause has held through the start of %s", id)
+			}
+			if _, stopped := r.m.WritersStopped(nil, db); stopped || len(r.host.Running()) != 1 {
+				t.Errorf("the writers have stopped: %t, while %v runs", stopped, r.host.Running())
+			}
+
+			resume := r.pause(db, time.Minute)
+			if paused := r.host.Paused(id); resume() != nil || !paused {
+				t.Errorf("%s is paused: %t; resume: %v", id, paused, resume())
+			}
+			end()
+			if after, stopped := r.m.WritersStopped(nil, db); !stopped || after == before {
+				t.Errorf("after %s, the writers have stopped: %t, and their count went from %d to %d", id, stopped, before, after)
+			}
 		}
 	})
 }

@@ -90,7 +90,8 @@ func (a copyAssignment) ownersOfWritableVolumes() (ids []workload.CopyID) {
 }
 
 // copiesWritingToDirOf returns the copies that can write to the directory of a copy, sorted. These are the copy itself, the
-// copies that are assigned one of its volumes for writing, and those that still run with such a volume mounted.
+// copies that are assigned one of its volumes for writing, those that still run with such a volume mounted, and the one-off
+// commands that have such a volume or that directory.
 func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 	ids, dir := []workload.CopyID{id}, m.cfg.Volumes.CopyDir(id)
 	m.mu.Lock()
@@ -106,15 +107,24 @@ func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 			ids = append(ids, other)
 		}
 	}
+	for oneOff, owners := range m.oneOffWriters.dirs {
+		if slices.Contains(owners, id) {
+			ids = append(ids, oneOff)
+		}
+	}
 	slices.SortFunc(ids, workload.CopyID.Compare)
 	return slices.Compact(ids)
 }
 
 // WritersStopped reports whether all copies that can write to the given copy's directory are stopped, judging by the given
-// reports. It also returns the sum of their generations. That number changes if one of them is started anew, which shows the
-// caller that the data may have changed.
+// reports. It also returns the sum of their generations and of the one-off commands so far.
+// That number changes with each new start, which shows the caller that the data may have changed.
 func (m *Manager) WritersStopped(reports []CopyReport, id workload.CopyID) (generationSum uint64, stopped bool) {
+	generationSum = m.oneOffStarts(id)
 	writers := m.copiesWritingToDirOf(id)
+	if slices.ContainsFunc(writers, workload.CopyID.IsOneOff) {
+		return 0, false
+	}
 	for _, c := range reports {
 		if !slices.Contains(writers, c.ID) && c.ID.ParentCopy() != id {
 			continue

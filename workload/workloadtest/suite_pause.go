@@ -23,6 +23,7 @@ func runPauses(t *testing.T, h Harness) {
 		cases["Singleton"] = func(t *testing.T, b *bench) { testPauseWriters(t, b, b.leased(Writer("copy"), time.Hour, time.Second)) }
 		cases["Keeper"] = testPauseKeeper
 		cases["Group"] = testPauseGroup
+		cases["OneOff"] = testPauseOneOff
 	}
 	for name, f := range cases {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
@@ -217,6 +218,28 @@ func testPauseGroup(t *testing.T, b *bench) {
 	}
 	b.exit(handles[1])
 	b.stop(handles[0], 0)
+}
+
+// A one-off command, which writes to the directory of its copy, is paused under its own id.
+func testPauseOneOff(t *testing.T, b *bench) {
+	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer null.Close()
+	s := b.spec("db", 0, Writer("one-off"))
+	owner := s.ID
+	s.ID, s.Once, s.Streams = owner.OneOff(1), true, &workload.Command{Stdin: null, Stdout: null, Stderr: null}
+	h, file := b.start(s, 1), b.written(owner, "one-off")
+	file.Grows(t)
+
+	resume := b.pause(owner, s.ID)
+	Rests(t, file)
+	if err := resume(); err != nil {
+		t.Error(err)
+	}
+	file.Grows(t)
+	b.stop(h, 0)
 }
 
 // The keeper of a paused copy takes requests, restarts the copy, and ends it with its lease.
