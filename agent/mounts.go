@@ -14,14 +14,10 @@ import (
 // started on the empty mount point would not know the running copies.
 var ErrNotMounted = errors.New("the disk of data_dir is not mounted yet")
 
-// checkMounted returns ErrNotMounted if fstab names a file system at or above dir that is not mounted. It skips the
-// check if dir already has an agent's lock file.
+// checkMounted returns ErrNotMounted if fstab names a file system at or above dir that is not mounted.
 func checkMounted(dir, fstab string) error {
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
-	}
-	if _, err := os.Lstat(filepath.Join(dir, lockName)); err == nil {
-		return nil
 	}
 
 	declared, err := os.ReadFile(fstab)
@@ -32,10 +28,16 @@ func checkMounted(dir, fstab string) error {
 	if err != nil {
 		return nil //nolint:nilerr // a system without mountinfo does not apply its fstab
 	}
-	if point := missingMount(dir, string(declared), string(mounted)); point != "" {
-		return fmt.Errorf("open data_dir %s: %w: %s names %s; mount it, or remove the entry", dir, ErrNotMounted, fstab, point)
+	point := missingMount(dir, string(declared), string(mounted))
+	if point == "" {
+		return nil
 	}
-	return nil
+
+	remedy := "mount it, or remove the entry"
+	if _, err := os.Lstat(filepath.Join(dir, lockName)); err == nil {
+		remedy = "an agent has run without that disk, so mount it to use the data on the disk, or remove the entry to use the data beneath the mount point"
+	}
+	return fmt.Errorf("open data_dir %s: %w: %s names %s; %s", dir, ErrNotMounted, fstab, point, remedy)
 }
 
 // missingMount returns the nearest mount point at or above dir that fstab names, if it is not mounted. Otherwise it returns "".

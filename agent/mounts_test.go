@@ -58,3 +58,14 @@ func TestDataDirNotMountedYet(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAgentThatHasRunWithoutItsDiskStillWaitsForIt(t *testing.T) {
+	dir, fstab := t.TempDir(), filepath.Join(t.TempDir(), "fstab")
+	err := errors.Join(os.WriteFile(fstab, []byte("/dev/sdb1 "+dir+" ext4 nofail 0 2\n"), 0o600), os.WriteFile(filepath.Join(dir, lockName), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := checkMounted(dir, fstab); !errors.Is(err, ErrNotMounted) || !strings.Contains(err.Error(), "beneath the mount point") {
+		t.Errorf("got %v", err)
+	}
+}
