@@ -272,6 +272,9 @@ func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, re
 			return backupRecord{}, staleErr
 		}
 	}
+	if emptied := l.report().Emptied; emptied != "" && staleErr == nil {
+		staleErr = fmt.Errorf("it has older files of %s, whose directory was replaced by an empty one; if that is intended, put a file there", emptied)
+	}
 	snapshot, err := l.backUpMirror(ctx, o, repo)
 	return backupRecordFromSnapshot(snapshot), cmp.Or(err, staleErr)
 }

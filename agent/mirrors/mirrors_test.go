@@ -197,9 +197,26 @@ func TestRestoreStopsSyncingAndTakesOverTheMirror(t *testing.T) {
 	}
 }
 
-func TestMirrorKeepsAnEmptiedVolumesFilesAndSyncsTheOtherVolumes(t *testing.T) {
+func TestMirrorFollowsAVolumeThatTheAppHasEmptied(t *testing.T) {
 	p := newPair(t)
-	p.must(os.Remove(filepath.Join(p.dir, "spool/job")))
+	for range 2 {
+		p.must(os.Remove(filepath.Join(p.dir, "spool/job")))
+		p.must(p.round())
+		if left, err := os.ReadDir(filepath.Join(p.tree(), "spool")); err != nil || len(left) > 0 || p.holder.Reports()[0].Emptied != "" {
+			t.Errorf("the mirror has %v, %v; %+v", left, err, p.holder.Reports())
+		}
+		p.write("spool/job", "the next")
+		p.must(p.round())
+		p.has(p.tree(), "spool/job", "the next")
+	}
+}
+
+func TestMirrorKeepsTheFilesOfAReplacedDirectoryAndSyncsTheOtherVolumes(t *testing.T) {
+	p := newPair(t)
+	p.must(os.Rename(filepath.Join(p.dir, "spool"), filepath.Join(t.TempDir(), "spool")))
+	_ = p.round() // whether or not it fails, it must leave the volume alone
+	p.has(p.tree(), "spool/job", "job")
+	p.must(os.Mkdir(filepath.Join(p.dir, "spool"), 0o755))
 	p.write("data/row", "the second")
 	p.must(p.round())
 	p.has(p.tree(), "data/row", "the second")

@@ -48,8 +48,8 @@ type UpdateConfig struct {
 	// full comparison.
 	Owner *Owner
 	// Volumes lists the copy's volume directories, relative to the mirrored directory. As a protection against data loss, a
-	// volume that has become empty on the home keeps its files in the mirror. If all of them are empty, the round
-	// fails with an EmptiedError.
+	// volume whose directory is missing on the home, or was replaced by an empty one, keeps its files in the mirror. If all
+	// of them are empty, the round fails with an EmptiedError.
 	Volumes []string
 	// Accept is an optional check before the mirror's existing snapshot is replaced. It gets that snapshot's state, and the
 	// home's label for the new data. If it returns an error, the round is aborted with nothing changed. It is not

@@ -14,11 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// volumeScanState protects a volume that has files in the mirror. If the volume is emptied on the home, a round
-// must not delete those files.
+// volumeScanState protects a volume that has files in the mirror. A round deletes the last of them only if the volume's
+// directory exists on the home, and is not known to be another one than was mirrored.
 type volumeScanState struct {
-	emptied bool // the latest pass found the volume empty, and skipped it
-	changed bool // this round has already sent changes for the volume
+	inode   uint64 // the mirrored directory on the home; 0 in a new index, as after a boot or a move
+	emptied bool   // the latest pass found the volume empty, and skipped it
+	changed bool   // this round has already sent changes for the volume
 }
 
 // guardAgainstEmptiedVolumes protects the mirror against accidental data loss at the source. It notes each volume that has
@@ -28,8 +29,9 @@ func (u *roundSender) guardAgainstEmptiedVolumes() error {
 	u.guarded = map[string]*volumeScanState{}
 	for _, v := range u.hello.Volumes {
 		if v := string(v); u.mirrorIndex.isNonEmptyDir(v) {
+			u.guarded[v] = &volumeScanState{inode: u.mirrorIndex.lookup(v).Ino}
 			// the round is bound to fail, so fail before pausing the app for nothing
-			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() {
+			if u.isEmptyDir(v) && !u.canSkipEmptyVolumes() {
 				return &EmptiedError{Volume: v}
 			}
 		}
@@ -44,10 +46,19 @@ func (u *roundSender) canSkipEmptyVolumes() bool {
 	return u.hello.Partial && (u.capture.MayBeEmpty || slices.ContainsFunc(u.hello.Volumes, func(v []byte) bool { return !u.isEmptyDir(string(v)) }))
 }
 
-// visitVolume scans a volume for which the mirror has files. If the source volume is now empty, it is skipped: the data may
-// have been lost by accident, and the mirror must then keep its files.
+// mayEmptyVolume reports whether the round may remove the last files of a volume whose directory has the given inode.
+func (u *roundSender) mayEmptyVolume(state *volumeScanState, inode uint64) bool {
+	return inode != 0 && (inode == state.inode || state.inode == 0) && u.canSkipEmptyVolumes()
+}
+
+// visitVolume scans a volume for which the mirror has files. It skips an empty volume whose data may have been lost, because
+// the mirror must then keep its files.
 func (s *scanPass) visitVolume(p scanEntry, state *volumeScanState) error {
 	if state.emptied = s.isEmptyDir(p.path); state.emptied {
+		var st unix.Stat_t
+		state.emptied = unix.Fstatat(p.dir, p.name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil || !s.mayEmptyVolume(state, st.Ino)
+	}
+	if state.emptied {
 		s.watch.revisit(p.path)
 		return nil
 	}
@@ -69,7 +80,8 @@ func (u *roundSender) joinSkippedVolumeNames() (string, error) {
 	var list []string
 	for _, v := range slices.Sorted(maps.Keys(u.guarded)) {
 		g := u.guarded[v]
-		switch torn := g.emptied && g.changed || !u.mirrorIndex.isNonEmptyDir(v) && u.mirrorIndex.err == nil; {
+		wiped := !u.mirrorIndex.isNonEmptyDir(v) && u.mirrorIndex.err == nil && !u.mayEmptyVolume(g, u.mirrorIndex.lookup(v).Ino)
+		switch torn := g.emptied && g.changed || wiped; {
 		case !torn && !g.emptied:
 		case !u.canSkipEmptyVolumes():
 			return "", &EmptiedError{Volume: v}

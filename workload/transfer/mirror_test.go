@@ -360,6 +360,37 @@ func TestEmptiedVolumeDoesNotOverwriteItsMirror(t *testing.T) {
 	}
 }
 
+func TestMirrorEmptiesAVolumeOnlyIfItsDirectoryExists(t *testing.T) {
+	for name, happen := range map[string]func(p *pair, empty func()){
+		"before the round": func(_ *pair, empty func()) { empty() },
+		"during the round": func(p *pair, empty func()) { p.write(t, "data/db", []byte("more rows")); p.before = empty },
+		"with a new index": func(p *pair, empty func()) { empty(); os.RemoveAll(p.sender.cfg.Work) },
+	} {
+		for _, removed := range []string{"spool/job", "spool"} {
+			t.Run(name+" "+removed, func(t *testing.T) {
+				p := memoryPair(t)
+				p.ask.Volumes = []string{"data", "spool"}
+				p.write(t, "data/db", []byte("rows"))
+				p.write(t, "spool/job", nil)
+				p.sync(t)
+				old := describe(t, p.from)
+
+				happen(p, func() { os.RemoveAll(p.path(removed)) })
+				if removed != "spool" {
+					p.sync(t)
+					return
+				}
+				for range 2 {
+					p.try()
+					if _, err := os.Stat(filepath.Join(p.holder.Dir, Data, "spool/job")); err != nil {
+						t.Errorf("the mirror had %v: %v", old, err)
+					}
+				}
+			})
+		}
+	}
+}
+
 func TestMirrorIsUnchangedIfPausingTheAppFails(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
