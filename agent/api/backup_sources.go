@@ -17,28 +17,53 @@ import (
 var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
 	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
 
+// CheckBackupsAreReliable refuses a new or changed app whose backup may be wrong, or lacks a volume. An app that is declared
+// as it is stored passes, and gets a warning from BackupWarnings.
+func CheckBackupsAreReliable(apps []intent.App, state *topology.State, obs topology.Observations) error {
+	for _, a := range apps {
+		why := whyBackupIsUnreliable(a, state, obs)
+		if why == "" {
+			continue
+		}
+		stored, exists := state.App(a.Name)
+		if !exists || len(intent.Diff(intent.Intents{Apps: []intent.App{stored.Spec}}, intent.Intents{Apps: []intent.App{a}})) > 0 {
+			return Errorf(CodeInvalid, "%s", why)
+		}
+	}
+	return nil
+}
+
+// whyBackupIsUnreliable says why an app's backup may be unable to restore its data, and what to do. Otherwise it returns "".
+func whyBackupIsUnreliable(a intent.App, state *topology.State, obs topology.Observations) string {
+	switch b, _ := a.Backup(); {
+	case b.Dump != nil:
+		needed := slices.DeleteFunc(a.OwnVolumes(), func(name string) bool { return a.Volumes[name].OnLoss == intent.OnLossEmpty })
+		if len(needed) > 1 {
+			return fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all; "+
+				"remove dump to back up the mirror of all, or leave the app one volume", a.Name, strings.Join(needed, ", "))
+		}
+	case b.Files:
+		if sign := evidenceOfDatabase(a, state, obs); sign != "" {
+			return fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong; "+
+				"declare a dump, or remove files to back up its mirror", a.Name, sign)
+		}
+	}
+	return ""
+}
+
 // unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data, or cannot be proved.
 func unreliableBackupWarnings(declarations intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, a := range declarations.Apps {
-		b, _ := a.Backup()
-		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
-			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all",
-				a.Name, strings.Join(own, ", ")))
+		if why := whyBackupIsUnreliable(a, state, obs); why != "" {
+			out = append(out, why)
 		}
+		b, _ := a.Backup()
 		if why := scratchcopy.WhyCommandCannotRun(a, b.Verify); why != "" {
 			remedy := "set verify.files_only, with a command that tests the restored files"
 			if b.Verify.FilesOnly {
 				remedy = "move the program there"
 			}
 			out = append(out, fmt.Sprintf("app %s: verify.command cannot run, because %s, so no proof will pass; %s", a.Name, why, remedy))
-		}
-		if !b.Files {
-			continue
-		}
-		if sign := evidenceOfDatabase(a, state, obs); sign != "" {
-			out = append(out,
-				fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
-					"declare a dump, or remove files to back up its mirror", a.Name, sign))
 		}
 	}
 	return out

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -26,5 +27,35 @@ func TestFileLevelBackupOfADatabaseCausesAWarning(t *testing.T) {
 				t.Errorf("%+v, files = %t: %q, want %q", c, files, got, c.want)
 			}
 		}
+	}
+}
+
+func TestUnreliableBackupIsRefusedOnlyForANewOrChangedApp(t *testing.T) {
+	dump := &intent.Backup{To: "nas", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}
+	for name, c := range map[string]struct {
+		volumes map[string]intent.Volume
+		refused bool
+	}{
+		"files of a database": {map[string]intent.Volume{"data": {Path: "/srv/mysql", Backup: &intent.Backup{To: "nas", Files: true}}}, true},
+		"dump and uploads":    {map[string]intent.Volume{"data": {Backup: dump}, "up": {Path: "/srv/up"}}, true},
+		"dump and a cache":    {map[string]intent.Volume{"data": {Backup: dump}, "tmp": {Path: "/srv/tmp", OnLoss: intent.OnLossEmpty}}, false},
+	} {
+		w := topologytest.NewWorld(t)
+		w.Enrol("h1")
+		app := intent.App{Name: "a", Run: intent.Run{Command: []string{"app"}}, Volumes: c.volumes}
+		check := func(when string, refused bool) {
+			if err := CheckBackupsAreReliable([]intent.App{app}, w.State, topology.Observations{}); (err != nil) != refused {
+				t.Errorf("%s, %s: %v", name, when, err)
+			}
+		}
+		check("new", c.refused)
+
+		target := intent.BackupTarget{Name: "nas", Repository: "/srv/nas", Password: "pw"}
+		w.Must(topology.Command{PutSecret: &topology.PutSecret{Name: "pw", Value: topology.SecretValue{Version: 1, ID: "id"}}})
+		stored := intent.Intents{Apps: []intent.App{app}, BackupTargets: []intent.BackupTarget{target}}
+		w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: stored}})
+		check("as stored", false)
+		app.Run.Command = []string{"app", "--new"}
+		check("changed", c.refused)
 	}
 }

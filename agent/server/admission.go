@@ -40,6 +40,12 @@ func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRe
 		return a, err
 	}
 
+	if slices.ContainsFunc(a.intents.Apps, func(app intent.App) bool { b, _ := app.Backup(); return b.AtHome() }) {
+		if err := api.CheckBackupsAreReliable(a.intents.Apps, state, aa.view.leader.Observations(state)); err != nil {
+			return a, err
+		}
+	}
+
 	if !isAdmin(r) {
 		a.intents.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.intents.Hosts)
 	}
