@@ -120,7 +120,8 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 
 // restoreProject restores all copies of a project or a clustered app. It first prints the chosen backups and asks for
 // confirmation.
-func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, yes bool, w waitFlags) error {
+func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, consent restoreConsent, w waitFlags) error {
+	yes := consent.yes
 	req.Choose = func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
 		return chooseBackupToRestore(c, last, doubt, yes)
 	}
@@ -146,7 +147,7 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 
 	for _, r := range plan.Copies {
 		if app, _, _ := strings.Cut(r.Copy, "/"); r.Live {
-			if err := backUpBeforeDumpLoad(ctx, c, app, r.Backup.ID, yes, w.timeout); err != nil {
+			if err := backUpBeforeDumpLoad(ctx, c, app, r.Backup.ID, consent, w.timeout); err != nil {
 				return err
 			}
 		}

@@ -124,8 +124,15 @@ func TestDumpRestoreAsksAgainIfCurrentDataIsNotBackedUp(t *testing.T) {
 			in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true,
 			env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client,
 		}
-		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", false, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
+		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{}, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
 			t.Errorf("%v after %q", err, &out)
+		}
+		err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{yes: true}, time.Minute)
+		if err == nil || !strings.Contains(err.Error(), "add --lose-present-data") {
+			t.Errorf("with --yes: %v", err)
+		}
+		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{yes: true, losePresent: true}, time.Minute); err != nil {
+			t.Errorf("with --lose-present-data: %v", err)
 		}
 	})
 }

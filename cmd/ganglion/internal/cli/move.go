@@ -71,7 +71,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		if m.empty || m.restore {
 			return usagef("move: --from-mirror goes with neither --empty nor --restore")
 		}
-		return recoverCopy(ctx, m.cli, t, api.RecoverRequest{Host: host}, m.yes, m.waitFlags)
+		return recoverCopy(ctx, m.cli, t, api.RecoverRequest{Host: host}, restoreConsent{yes: m.yes}, m.waitFlags)
 	}
 
 	if m.empty {

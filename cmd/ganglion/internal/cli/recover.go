@@ -28,9 +28,16 @@ func (w *waitFlags) addTo(cmd *cobra.Command, operation string) {
 	w.format = formatFlag(cmd)
 }
 
+// restoreConsent holds the flags with which a user agrees to a restore.
+type restoreConsent struct {
+	yes         bool // do not ask
+	losePresent bool // load a dump even if the present data cannot be dumped
+}
+
 // recoverCopy starts a copy from a mirror, a backup or kept data. It first describes that data and asks for confirmation.
-func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool, w waitFlags) error {
+func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, consent restoreConsent, w waitFlags) error {
 	var warned []string
+	yes := consent.yes
 
 	if !yes || req.Backup != nil {
 		r, err := planRecovery(ctx, c, t, req, yes)
@@ -56,7 +63,7 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 			req.Backup.ID = r.Backup.ID
 		}
 		if r.Live {
-			if err := backUpBeforeDumpLoad(ctx, c, t.app, r.Backup.ID, yes, w.timeout); err != nil {
+			if err := backUpBeforeDumpLoad(ctx, c, t.app, r.Backup.ID, consent, w.timeout); err != nil {
 				return err
 			}
 		}
@@ -90,16 +97,20 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 }
 
 // backUpBeforeDumpLoad backs up the data that loading a dump is about to overwrite. After a failure the user may go on,
-// because a broken database is the usual reason for a restore.
-func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, yes bool, timeout time.Duration) error {
+// because a broken database is the usual reason for a restore. --yes alone does not, since it was given before the failure.
+func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, consent restoreConsent, timeout time.Duration) error {
 	var result client.Result
 	change, err := c.mesh().BackUp(ctx, app)
 	if err == nil {
 		result, err = change.Wait(ctx, timeout)
 	}
 	if err != nil {
+		if consent.yes && !consent.losePresent {
+			return fmt.Errorf("restore %s: its present data cannot be saved, so nothing was restored: %w; "+
+				"to overwrite that data for good, add --lose-present-data", app, err)
+		}
 		printWarnings(c, "the present data of "+app+" is not saved: "+err.Error())
-		return c.confirm(yes, "restore "+app, "Overwrite the present data of "+app+" anyway? Nothing keeps it.")
+		return c.confirm(consent.losePresent, "restore "+app, "Overwrite the present data of "+app+" anyway? Nothing keeps it.")
 	}
 	fmt.Fprintf(c.errs, "%s: its present data is saved as backup %s, which is now the newest; to repeat this restore, say --id %s\n",
 		app, textfile.Escaped(result.Apps[0].Data[0].Backup.Snapshot), textfile.Escaped(restored))
@@ -151,7 +162,8 @@ For a dump it restarts on empty volumes, and is ready once it has loaded the dum
 If the load fails, the copy returns to the data that it had.
 
 An app with peers stops, gets a backup for each copy, and starts. If it has one dump,
-it runs on: its present data is dumped, and its selected copy loads the backup.
+it runs on: its present data is dumped, and its selected copy loads the backup. If
+the present data cannot be dumped, the restore needs --lose-present-data, or asks.
 
 A project gets backups that fit together: none is newer than that of an app which
 needs it, so that no row of a database names a file that is not there.
@@ -162,7 +174,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 	var (
 		want     backupFlags
 		as, host string
-		yes      bool
+		consent  restoreConsent
 		w        waitFlags
 	)
 	cmd := &cobra.Command{
@@ -173,7 +185,8 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 	want.addTo(cmd)
 	cmd.Flags().StringVar(&as, "as", "", "give the data to this APP[/COPY] instead")
 	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: its home, if that answers)")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&consent.yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&consent.losePresent, "lose-present-data", false, "load a dump into a running app even if its present data cannot be dumped")
 	w.addTo(cmd, "restore")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := want.parseAt(); err != nil {
@@ -201,11 +214,11 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		case to.app != "" && to.copy == "" && as == "" && want.ID == "" && host == "" && !w.detach && isReplicatedAppWithBackups(cmd.Context(), c, to.app):
 			whole.Set, whole.App = "", to.app
 		case to.app != "":
-			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want.BackupChoice}, yes, w)
+			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want.BackupChoice}, consent, w)
 		case want.ID != "" || w.detach:
 			return usagef("backup restore: --id and --detach are for one app, and %s is a project; name the app", to.project)
 		}
-		return restoreProject(cmd.Context(), c, whole, yes, w)
+		return restoreProject(cmd.Context(), c, whole, consent, w)
 	}
 	return cmd
 }

@@ -67,7 +67,7 @@ func restoreKeptDataCommand(c *cli) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return recoverCopy(cmd.Context(), c, t, api.RecoverRequest{Host: host, Kept: id}, yes, w)
+		return recoverCopy(cmd.Context(), c, t, api.RecoverRequest{Host: host, Kept: id}, restoreConsent{yes: yes}, w)
 	}
 	return cmd
 }
