@@ -62,8 +62,8 @@ type Run struct {
 	User     string            `json:"user,omitempty"`     // user name or number; running as a user of the host needs a root agent; default: a private unprivileged user
 	Dir      string            `json:"dir,omitempty"`      // working directory, absolute or in the package; default: the package, else the copy's own directory
 
-	// Before is a command that runs before each start of Command, as the same user. If it fails, the copy exits. Without a
-	// check, the copy counts as ready while it runs. An app with an image cannot have it.
+	// Before is a command that runs before each start of Command, as the same user. If it fails, the copy exits. The copy is
+	// not ready while it runs. An app with an image cannot have it.
 	Before []string `json:"before,omitempty"`
 
 	Timeout Duration `json:"timeout,omitempty"` // a job that runs longer is stopped, and its run has failed

@@ -44,6 +44,8 @@ type healthTracker struct {
 	adopted bool // the copy was adopted from an earlier agent, so it ran before the tracking began
 
 	wasReady bool // an earlier start of this generation was ready, so the grace is long enough
+	spared   bool // failed probes do not count now; see startup
+	stalled  bool // failed probes count again, because the start has made no progress
 	diverted bool // the last event about the copy's traffic is a diversion
 }
 
@@ -57,6 +59,7 @@ type checkState struct {
 	selected          bool
 	unhealthy         bool      // the check has failed CheckPolicy.Failures times in a row
 	fails             int       // failures in a row after the grace period
+	excused           int       // failures in a row after the grace period that did not count, because the start was spared
 	timeouts          int       // how many of the latest failures were timeouts
 	inconclusiveSince time.Time // start of the current run of inconclusive probes; zero if the last was conclusive
 	notPassedSince    time.Time // since when no probe has passed; zero if the last one did
@@ -141,10 +144,14 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	case p.Selects != "":
 		c.recordRoleCheckResult(result, p)
 	case result.Outcome == Passed:
-		c.passed, c.unhealthy, c.fails, c.timeouts, c.reason = true, false, 0, 0, ""
+		c.passed, c.unhealthy, c.fails, c.excused, c.timeouts, c.reason = true, false, 0, 0, 0, ""
 	case result.Outcome == Failed:
 		c.reason = p.Name + ": " + result.Why
-		if now.Sub(h.began) >= p.Grace {
+		switch {
+		case now.Sub(h.began) < p.Grace:
+		case h.spared:
+			c.excused++
+		default:
 			c.fails++
 			c.timeouts++
 		}
@@ -152,7 +159,12 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 			c.timeouts = 0
 		}
 		c.unhealthy = c.unhealthy || c.fails >= p.Failures
-		if c.unhealthy && !c.passed && !h.adopted && !h.wasReady {
+		switch {
+		case !c.unhealthy:
+		case h.stalled:
+			c.reason += fmt.Sprintf("; its start has used almost no CPU time or I/O for %v: if it has to wait longer, raise %s",
+				intent.Duration(h.policy.Deadline), cmp.Or(p.GraceKey, "update.deadline"))
+		case !c.passed && !h.adopted && !h.wasReady:
 			c.reason += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)",
 				cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
@@ -247,6 +259,16 @@ func (h *healthTracker) failingCheck() (worst checkFailure, bad bool) {
 		}
 	}
 	return worst, bad
+}
+
+// hasExcusedTooManyFailures reports whether a check would be unhealthy if its excused failures counted.
+func (h *healthTracker) hasExcusedTooManyFailures() bool {
+	for i := range h.checks {
+		if h.checks[i].excused >= max(h.policy.Checks[i].Failures, 1) {
+			return true
+		}
+	}
+	return false
 }
 
 // longestFailureStreak returns the highest count of consecutive failures of any check, and how many of

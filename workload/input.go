@@ -26,7 +26,7 @@ type DesiredState struct {
 }
 
 // Input is an event that Supervisor.Step handles. It is one of DesiredStateChanged, Adopted, SavedStateLoaded, Started, StartFailed, Exited,
-// StopEnded, Reloaded, Probed, RestartAsked and Tick.
+// StopEnded, Reloaded, Probed, ActivityRead, RestartAsked and Tick.
 type Input interface{ input() }
 
 type (
@@ -70,6 +70,12 @@ type (
 		// OnlyTime marks an extra probe, which has waited for Took and has no outcome.
 		OnlyTime bool
 	}
+	// ActivityRead reports the result of a ReadActivity action. Err is set if it failed.
+	ActivityRead struct {
+		Activity
+		Data bool // the copy has data: it is declared, or in STATE_DIR
+		Err  error
+	}
 	// RestartAsked asks for a restart now, regardless of back-off. Why becomes the reason
 	// of the stop; the default is "asked to restart".
 	RestartAsked struct{ Why string }
@@ -80,6 +86,7 @@ type (
 func (DesiredStateChanged) input() {}
 func (Adopted) input()             {}
 func (SavedStateLoaded) input()    {}
+func (ActivityRead) input()        {}
 func (Started) input()             {}
 func (StartFailed) input()         {}
 func (Exited) input()              {}
@@ -115,7 +122,7 @@ type Output struct {
 	Wake    time.Time
 }
 
-// Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload and Probe.
+// Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload, Probe and ReadActivity.
 type Action interface{ isSupervisorAction() }
 
 type (
@@ -137,13 +144,16 @@ type (
 	// Probe asks the caller to run one health check once, and to answer with Probed. Its field Check is the index in
 	// Policy.Checks.
 	Probe struct{ Check int }
+	// ReadActivity asks the caller to read the activity of the running copy, and to answer with ActivityRead.
+	ReadActivity struct{}
 )
 
-func (Emit) isSupervisorAction()   {}
-func (Start) isSupervisorAction()  {}
-func (Stop) isSupervisorAction()   {}
-func (Reload) isSupervisorAction() {}
-func (Probe) isSupervisorAction()  {}
+func (Emit) isSupervisorAction()         {}
+func (Start) isSupervisorAction()        {}
+func (Stop) isSupervisorAction()         {}
+func (Reload) isSupervisorAction()       {}
+func (Probe) isSupervisorAction()        {}
+func (ReadActivity) isSupervisorAction() {}
 
 // CopyEventKind names an event in the life of a copy.
 type CopyEventKind string

@@ -35,9 +35,9 @@ type Policy struct {
 	Settle     time.Duration // how long a copy without health checks must run to count as ready
 	Stop       StopRule
 	Checks     []CheckPolicy
-	// Patient gives a copy unlimited time to start up. Until it has been ready once, failing checks neither stop it nor mark
-	// it as failed. This applies anew to each generation.
-	Patient bool
+	Before     bool          // run.before precedes the command
+	Data       bool          // the app declares data that its copies write
+	Deadline   time.Duration // how long a start may make no progress before the checks apply to it
 }
 
 // StopRule says how a copy is stopped: it gets Signal, and after Grace all its processes are killed.
@@ -76,6 +76,9 @@ func PolicyOf(app intent.App) (Policy, error) {
 		Stable:     DefaultStable,
 		Settle:     DefaultSettle,
 		Stop:       StopRule{Signal: signal, Grace: cmp.Or(app.Stop.Grace.Std(), 10*time.Second)},
+		Before:     len(app.Run.Before) > 0,
+		Data:       app.WritesData(),
+		Deadline:   cmp.Or(app.Update.Deadline.Std(), 2*time.Minute),
 	}
 	if app.Restart.Never {
 		p.Limit = 0

@@ -28,7 +28,7 @@ func TestSupervisorPolicyTakesRestartStopAndCheckSettingsFromTheApp(t *testing.T
 	}
 	s := time.Second
 	want := Policy{
-		Limit: 3, Window: time.Minute, BackoffMax: 5 * s, Stable: DefaultStable, Settle: DefaultSettle,
+		Limit: 3, Window: time.Minute, BackoffMax: 5 * s, Stable: DefaultStable, Settle: DefaultSettle, Deadline: 2 * time.Minute,
 		Stop: StopRule{Signal: syscall.SIGINT, Grace: 2 * s},
 		Checks: []CheckPolicy{
 			{Name: "http /healthz", Every: s, Timeout: 2 * s, Grace: 3 * s, Failures: 4},

@@ -62,6 +62,9 @@ func onReloaded(s *Supervisor, now time.Time, result Reloaded, out *Output) {
 	s.inst = withVersion(*s.inst, s.desired.Version, s.desired.Generation)
 	s.starts, s.restartCause, s.readySince, s.emittedUnhealthy = s.inst.Start, NoteReloaded, time.Time{}, false
 
+	if s.health.began.IsZero() { // the instance was adopted just before the reload
+		s.startup = newStartup(now, s.desired.Policy)
+	}
 	s.health = newHealthTracker(now, s.desired.Policy, false)
 	for i := range s.health.checks {
 		s.health.checks[i].due = now.Add(reloadSettle)

@@ -10,6 +10,7 @@ import (
 type SavedState struct {
 	Generation uint64
 	Up         bool        // an instance of the generation is running
+	WasReady   bool        // that instance has been ready, so its start is over
 	Token      uint64      // the fencing token of the instance's lease; 0: none
 	Starts     int         // how often the generation was started
 	Began      time.Time   // when the running instance of a job began; zero: none
@@ -46,7 +47,7 @@ func (s *Supervisor) StateToSave() SavedState {
 		m.Token = l.Token
 	}
 	if m.Up {
-		m.Began = s.run.began
+		m.Began, m.WasReady = s.run.began, s.startup.phase == phaseOver
 	}
 	if m.Up && s.reload.from != 0 {
 		m.ReloadedFrom, m.Version = s.reload.from, s.inst.Spec.Version
@@ -64,7 +65,7 @@ func (s SavedState) Equal(o SavedState) bool {
 func (s SavedState) equalScalars(o SavedState) bool {
 	return s.Generation == o.Generation && s.Up == o.Up && s.Token == o.Token && s.Starts == o.Starts && s.Tries == o.Tries && s.GaveUp == o.GaveUp &&
 		s.Failed == o.Failed && s.Streak == o.Streak && s.Why == o.Why && s.OOM == o.OOM && s.Held == o.Held && s.Completed == o.Completed &&
-		s.ReloadedFrom == o.ReloadedFrom && s.Version == o.Version
+		s.WasReady == o.WasReady && s.ReloadedFrom == o.ReloadedFrom && s.Version == o.Version
 }
 
 // restoreSavedState restores the state that the agent saved before it restarted. If the copy was running then and is gone
@@ -94,6 +95,9 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	if s.inst != nil {
 		if s.inst.Start == saved.Starts {
 			s.run.began = saved.Began
+		}
+		if s.inst.Start == saved.Starts && saved.WasReady {
+			s.startup = startup{}
 		}
 		return
 	}

@@ -35,6 +35,7 @@ func (s *Supervisor) onProbed(now time.Time, result Probed, out *Output) {
 	}
 	c, p := &s.health.checks[result.Check], s.health.policy.Checks[result.Check]
 	before := *c
+	s.health.spared, s.health.stalled = s.startup.sparedByChecks(), s.startup.hasLostSparing()
 	switch s.health.recordProbeResult(now, result); {
 	// Emit nothing if the decision is unchanged. Also emit nothing for the first probe after an agent restart, which only
 	// rediscovers the existing state.

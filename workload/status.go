@@ -15,7 +15,8 @@ type Status struct {
 	// decides that for each port. It is empty unless the copy is ready.
 	Selected  []string
 	Failed    bool   // this generation of the copy has failed, and cannot work without a change
-	SlowStart bool   // the checks fail, but Policy.Patient gives the copy more time to start
+	Spared    bool   // the copy is starting, and update.deadline does not apply to it yet
+	SlowStart bool   // the checks have failed too often, but spare the copy
 	Completed uint64 // the last generation that ran to completion; 0: none
 	PortTaken bool   // a dynamic port is held by something else
 	Failures  int    // consecutive failures of the check that has failed longest
@@ -57,7 +58,7 @@ func (s *Supervisor) Status() Status {
 		Ready:      !s.readySince.IsZero() && s.inFlight != StateStopping,
 		ReadySince: s.readySince,
 		Failed:     s.failure.generationFailed,
-		SlowStart:  s.isUnhealthyDuringStartup(),
+		SlowStart:  s.isSlowStart(),
 		Completed:  s.completed,
 		PortTaken:  s.failure.portTaken,
 		Lapse:      s.readinessLoss,
@@ -71,6 +72,9 @@ func (s *Supervisor) Status() Status {
 		st.Failures, st.Timeouts = s.health.longestFailureStreak()
 		st.Doubt, st.Busy = s.health.trafficDivertReason(), s.health.isBusy()
 	}
+	if s.inst != nil && s.inst.Spec.Generation == s.generation && s.desired != nil {
+		st.Spared = s.startup.extendsDeadline(s.desired.Policy)
+	}
 	if st.Ready {
 		st.Selected = s.health.portsPassingRoleCheck()
 	}
@@ -83,7 +87,9 @@ func (s *Supervisor) Status() Status {
 	case s.hasCompleted() && s.desired.Policy.MayEnd:
 		st.Why, st.WhyIsExit = "done: "+st.Why, false
 	case s.inst != nil && !st.Ready && st.Why == "":
-		st.Why = s.health.notReadyReason()
+		if st.Why = s.health.notReadyReason(); s.startup.phase == phaseBefore && s.startup.last.Before {
+			st.Why = BeforeName + " is running"
+		}
 	}
 	return st
 }
@@ -124,7 +130,9 @@ func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 		return s.retryAt
 	}
 
-	at = s.health.nextWake(now)
+	if at = s.startup.due; !s.startup.suspendsProbes() {
+		at = earlier(at, s.health.nextWake(now))
+	}
 	if s.desired != nil {
 		at = earlier(at, s.run.deadline(s.desired.Policy, s.freeze))
 	}

@@ -33,6 +33,7 @@ type Supervisor struct {
 	inst     *Instance
 	inFlight State // action in flight: StateStarting, StateStopping, or StateRunning for a reload; or ""
 	health   healthTracker
+	startup  startup
 	reload   reloadState
 
 	// These fields belong to the current generation.
@@ -115,6 +116,8 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 		onReloaded(s, now, in, &out)
 	case Probed:
 		s.onProbed(now, in, &out)
+	case ActivityRead:
+		s.onActivityRead(now, in)
 	case RestartAsked:
 		s.restartAsked = s.desired != nil && s.desired.Stopped == "" && !s.hasCompleted()
 		s.restartAskedWhy = in.Why
@@ -152,11 +155,11 @@ func (s *Supervisor) switchGeneration(now time.Time, t *DesiredState, out *Outpu
 		return
 	}
 	s.resetForGeneration(now, t.Generation)
-	s.restoreSavedState(now, out)
 	if s.inst != nil && s.inst.Spec.Generation == t.Generation {
 		s.starts = s.inst.Start
-		s.health = newHealthTracker(now, t.Policy, true)
+		s.beginWatching(now, t.Policy, true)
 	}
+	s.restoreSavedState(now, out)
 }
 
 // frozenReason is the status text of a copy that has exited and is not restarted because of a hard freeze.
@@ -189,7 +192,7 @@ func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 	}
 	if s.desired != nil && s.desired.Generation == s.inst.Spec.Generation {
 		s.starts = inst.Start
-		s.health = newHealthTracker(now, s.desired.Policy, true)
+		s.beginWatching(now, s.desired.Policy, true)
 	}
 }
 
@@ -212,8 +215,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	s.failure = failureState{generationFailed: s.failure.generationFailed}
 
 	if s.desired != nil {
-		s.health = newHealthTracker(now, s.desired.Policy, false)
-		s.health.wasReady = s.wasReady
+		s.beginWatching(now, s.desired.Policy, false)
 	}
 	s.emittedUnhealthy, s.readySince = false, time.Time{}
 
@@ -288,7 +290,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 	out.emitEvent(CopyEvent{Kind: kind, Cause: s.restartCause, Instance: exited, Exit: exit})
 
-	wasReady, slow := s.readySince, s.isUnhealthyDuringStartup()
+	wasReady, slow := s.readySince, s.isSlowStart()
 	s.inst, s.readySince, s.restartCause = nil, time.Time{}, kind
 
 	// The exit of an instance that is no longer wanted is no failure.
@@ -312,8 +314,8 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 
 	if !exit.Fenced {
 		s.readinessLoss.recordIfLongestReady(s.exitAt, wasReady, s.why)
-		// Failing checks are tolerated while the copy is still starting up. If it exits in that state, count it as failed.
-		s.failure.generationFailed = s.failure.generationFailed || slow
+		// The checks have spared the copy in vain, so it fails as if they had not.
+		s.failure.generationFailed = s.failure.generationFailed || slow && !s.wasStable
 		s.countFailure(now, out)
 	}
 
@@ -321,9 +323,8 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		return
 	}
 	s.inst, s.starts = exit.Successor, exit.Successor.Start
-	s.health, s.emittedUnhealthy = newHealthTracker(now, s.desired.Policy, false), false
-	s.health.wasReady = s.wasReady
-	s.retryAt, s.failure.state = time.Time{}, ""
+	s.beginWatching(now, s.desired.Policy, false)
+	s.retryAt, s.failure.state, s.emittedUnhealthy = time.Time{}, "", false
 	s.restartCause = NoteRestarted
 	by := "pid1"
 	if s.inst.Spec.Lease != nil {
@@ -435,15 +436,15 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 		return
 	}
 
-	if s.readySince.IsZero() && s.health.isReady(now) {
+	if s.readySince.IsZero() && s.startup.phase != phaseBefore && s.health.isReady(now) {
 		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
-		s.why = reason{}
+		s.why, s.startup = reason{}, startup{}
 		out.emitEvent(CopyEvent{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
 
 	if failing, bad := s.health.failingCheck(); bad {
 		s.onUnhealthy(now, failing, out)
-		if failing.live && !s.freeze.Frozen && !s.isInStartupGrace() {
+		if failing.live && !s.freeze.Frozen {
 			s.stop(now, "unhealthy: "+failing.why, NoteUnhealthy, out)
 			return
 		}
@@ -454,29 +455,18 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 		s.failure.generationFailed, s.failure.needsCleanStart, s.wasStable = false, false, true
 	}
 
+	if s.startup.takeDueReading(now) {
+		out.Actions = append(out.Actions, ReadActivity{})
+	}
+	if s.startup.suspendsProbes() {
+		return
+	}
 	for _, i := range s.health.takeDueChecks(now) {
 		out.Actions = append(out.Actions, Probe{Check: i})
 	}
 }
 
-// isInStartupGrace reports whether failing health checks are tolerated for now. They are if the copy's policy allows unlimited
-// startup time, and the copy has not been ready yet.
-func (s *Supervisor) isInStartupGrace() bool {
-	return s.desired != nil && s.desired.Policy.Patient && !s.wasReady
-}
-
-// isUnhealthyDuringStartup reports whether the copy is failing its health checks, but is left running because it is still
-// starting up.
-func (s *Supervisor) isUnhealthyDuringStartup() bool {
-	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.isInStartupGrace() {
-		return false
-	}
-	_, bad := s.health.failingCheck()
-	return bad
-}
-
-// onUnhealthy handles a failing health check. If this generation of the copy has never run stably, it is marked as failed. A
-// copy that is still allowed time to start up is exempt.
+// onUnhealthy handles a failing health check. If this generation of the copy has never run stably, it is marked as failed.
 func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
 	s.readinessLoss.recordIfLongestReady(now, s.readySince, reason{text: failing.why})
 	s.readySince, s.why = time.Time{}, reason{text: failing.why}
@@ -484,7 +474,7 @@ func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Outpu
 		return
 	}
 	s.emittedUnhealthy = true
-	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable && !s.isInStartupGrace()
+	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable
 	out.emitEvent(CopyEvent{
 		Kind: NoteUnhealthy, Cause: s.restartCause, Instance: *s.inst, Why: failing.why, Check: failing.check, Count: failing.failures,
 	})

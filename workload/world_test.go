@@ -22,6 +22,8 @@ type world struct {
 	refuse func(n int) *StartFailed
 	// probe answers a check.
 	probe func(check int, age time.Duration) Outcome
+	// activity answers a reading.
+	activity func(age time.Duration) ActivityRead
 	// stopErr makes a stop fail.
 	stopErr error
 	// reloadErr makes a reload fail.
@@ -45,9 +47,10 @@ var epoch = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 func newWorld(t rapid.TB, jitter func() float64) *world {
 	return &world{
 		t: t, s: NewSupervisor(jitter), now: epoch, pid: 100,
-		program: func(int) (time.Duration, Exit) { return -1, Exit{} },
-		refuse:  func(int) *StartFailed { return nil },
-		probe:   func(int, time.Duration) Outcome { return Passed },
+		program:  func(int) (time.Duration, Exit) { return -1, Exit{} },
+		refuse:   func(int) *StartFailed { return nil },
+		probe:    func(int, time.Duration) Outcome { return Passed },
+		activity: func(time.Duration) ActivityRead { return ActivityRead{} },
 	}
 }
 
@@ -85,6 +88,8 @@ func (w *world) do(a Action) Input {
 		w.notes = append(w.notes, a.Note)
 	case Probe:
 		return Probed{Check: a.Check, Outcome: w.probe(a.Check, w.now.Sub(w.begun)), Why: "refused"}
+	case ReadActivity:
+		return w.activity(w.now.Sub(w.begun))
 	case Stop:
 		if w.inst == nil {
 			w.t.Fatalf("stop of a copy that does not run")

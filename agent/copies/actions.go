@@ -78,6 +78,9 @@ func (r *runner) signal(sig syscall.Signal) error {
 	if r.handle == nil {
 		return errors.New("the copy does not run")
 	}
+	if r.runsBefore() {
+		return errBeforeRuns
+	}
 	return r.handle.Signal(sig)
 }
 

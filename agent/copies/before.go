@@ -1,10 +1,13 @@
 package copies
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // setPackage stores the directory of the app's package in the spec.
@@ -13,8 +16,16 @@ func (a *copyAssignment) setPackage(dir string) {
 	a.spec.Command = chainCommands(a.before, a.command, dir, a.spec.Env)
 }
 
+var errBeforeRuns = errors.New("run.before is still running, and its command has not begun")
+
+// runsBefore reports whether the running instance is still in run.before.
+func (r *runner) runsBefore() bool {
+	return r.assignment.target.Policy.Before && r.readActivity().Before
+}
+
 // chainCommands returns a command that runs before, and then becomes main. One process has both, so before also runs when
 // systemd restarts the copy. The words are arguments of the shell, which therefore interprets none of them.
+// program.ReadActivity recognises the shell by the end of its script and by its name.
 func chainCommands(before, main []string, packageDir string, env map[string]string) []string {
 	if len(before) == 0 {
 		return main
@@ -38,5 +49,5 @@ func chainCommands(before, main []string, packageDir string, env map[string]stri
 			words[i] = filepath.Join(packageDir, words[i])
 		}
 	}
-	return append([]string{"/bin/sh", "-c", script.String(), "run.before"}, words...)
+	return append([]string{"/bin/sh", "-c", script.String(), workload.BeforeName}, words...)
 }

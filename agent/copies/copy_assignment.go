@@ -62,7 +62,7 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 		app.Stop = intent.Stop{} // Only the app's stop settings can make PolicyOf fail, so try again with the default ones.
 		policy, _ = workload.PolicyOf(app)
 	}
-	policy.Stable, policy.Patient = cfg.Stable, a.MayMigrate
+	policy.Stable = cfg.Stable
 	assigned.target = workload.DesiredState{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.ReloadPolicy(p.Reload)}
 	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
 		assigned.target.Stopped = "stopped; start it with: ganglion start " + assigned.id.String()

@@ -43,6 +43,7 @@ type supervisorStateFile struct {
 	Boot       string  `json:"boot"`
 	Generation uint64  `json:"generation"`
 	Up         bool    `json:"up,omitempty"`
+	WasReady   bool    `json:"was_ready,omitempty"`
 	Token      uint64  `json:"token,omitempty"`
 	Starts     int     `json:"starts,omitempty"`
 	BeganMS    int64   `json:"began_ms,omitempty"`
@@ -93,7 +94,7 @@ func (s *restartStateStore) loadState(now time.Time) (workload.SavedState, error
 
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.SavedState{
-		Generation: f.Generation, Up: f.Up, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
+		Generation: f.Generation, Up: f.Up, WasReady: f.WasReady, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
 		OOM:    workload.OOM{Killed: f.OOM, Limit: f.OOMLimit},
 		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun, ReloadedFrom: f.ReloadedFrom, Version: f.Version,
 	}
@@ -139,7 +140,7 @@ func (s *restartStateStore) writeStateFile(now time.Time, state workload.SavedSt
 	boot, up := s.clock()
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
 	f := supervisorStateFile{
-		Boot: boot, Generation: state.Generation, Up: state.Up, Token: state.Token,
+		Boot: boot, Generation: state.Generation, Up: state.Up, WasReady: state.WasReady, Token: state.Token,
 		Starts: state.Starts, Tries: state.Tries, GaveUp: state.GaveUp, Failed: state.Failed,
 		OOM: state.OOM.Killed, OOMLimit: state.OOM.Limit,
 		Streak: state.Streak, Why: state.Why, Held: state.Held, Completed: state.Completed, ReloadedFrom: state.ReloadedFrom, Version: state.Version,

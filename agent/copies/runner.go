@@ -313,6 +313,8 @@ func (r *runner) executeAction(ctx context.Context, a workload.Action) workload.
 		return reloadCopy(ctx, r, a)
 	case workload.Probe:
 		r.checks.beginProbe(r.assignment, a.Check)
+	case workload.ReadActivity:
+		return r.readActivity()
 	}
 	return nil
 }

@@ -168,7 +168,9 @@ func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Inpu
 		err = r.secrets.write(ctx, r.assignment.spec, false)
 	}
 	if err == nil && a.Signal {
-		err = r.signal(syscall.SIGHUP)
+		if err = r.signal(syscall.SIGHUP); errors.Is(err, errBeforeRuns) { // the command reads the new files when it begins
+			err, a.Signal = nil, false
+		}
 	}
 
 	if err != nil {

@@ -54,14 +54,15 @@ func (c *copyPlan) isFailing() bool {
 	if !c.reportCurrent || !c.host.reporting || c.Stopped {
 		return false
 	}
-	return c.obs.Failed || !c.ready && c.unreadyFor() >= c.app.deadline && !c.mayBeMigrating() || c.isFlapping()
+	return c.obs.Failed || !c.ready && c.unreadyFor() >= c.app.deadline && !c.isSpared() || c.isFlapping()
 }
 
 // isFlapping reports whether a copy became ready but never stayed ready for healthy_for in the time
-// allowed. A short outage of a copy that once stayed ready does not count.
+// allowed. A short outage of a copy that once stayed ready does not count, nor does the first readiness after a long start.
 func (c *copyPlan) isFlapping() bool {
 	best := max(c.obs.BestReady, c.obs.ReadyFor)
-	return !c.healthy && best > 0 && best < c.app.healthyFor && c.obs.Age >= c.app.deadline+c.app.healthyFor && !c.mayBeMigrating()
+	lapsed := c.obs.LapsedAfter > 0 || c.obs.BestReady > c.obs.ReadyFor
+	return !c.healthy && best > 0 && best < c.app.healthyFor && c.obs.Age >= c.app.deadline+c.app.healthyFor && lapsed && !c.isSpared()
 }
 
 // unreadyFor returns how long the copy has not been ready.

@@ -35,7 +35,7 @@ func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 // left alone if its app says so.
 func (c *copyPlan) isBeyondLocalRepair() bool {
 	exhausted := c.obs.State == topology.CopyFailed || c.obs.Restarts >= c.app.Spec.Restart.Limit || !c.ready && c.unreadyFor() >= c.app.deadline || c.isFlapping()
-	return exhausted && c.Version == c.app.Version && c.isFailing()
+	return exhausted && c.Version == c.app.Version && c.isFailing() && !c.isSpared()
 }
 
 func keepsFailingReason(host string) string { return "it keeps failing on host " + host }

@@ -8,21 +8,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// A new version may migrate its data before it passes a check. Stopping it then would leave data that neither version
-// can use, so no deadline applies while its process runs.
-
-// mayBeMigrating reports whether a copy may still be migrating its data to a new version. Its process must be running, and
-// must never have gone from ready to unready.
-func (c *copyPlan) mayBeMigrating() bool {
-	o := c.obs
-	return c.app.supportsMigration && c.reportCurrent && c.Version == c.app.Version && o.State == topology.CopyRunning && !o.Failed &&
-		o.Restarts < c.app.Spec.Restart.Limit && o.LapsedAfter == 0 && o.BestReady <= o.ReadyFor && c.app.MayRunDataMigration(c.Placement)
+// isSpared reports whether the copy's host waits for its start, which may be migrating or recovering data. The host ends
+// that wait when the start makes no progress, so the planner sets no deadline of its own.
+func (c *copyPlan) isSpared() bool {
+	return c.reportCurrent && (c.obs.Spared || c.obs.SlowStart) && c.obs.State == topology.CopyRunning
 }
 
-// isOverdueButMayBeMigrating reports whether a copy has missed its readiness deadline, but is given more time because it may be migrating
-// data.
+// isOverdueButMayBeMigrating reports whether a rollout waits for a copy that has failed its checks or missed its deadline.
 func (c *copyPlan) isOverdueButMayBeMigrating() bool {
-	return c.host.reporting && !c.ready && !c.Stopped && (c.obs.SlowStart || c.unreadyFor() >= c.app.deadline) && c.mayBeMigrating()
+	return c.host.reporting && !c.ready && !c.Stopped && (c.obs.SlowStart || c.unreadyFor() >= c.app.deadline) &&
+		c.isSpared() && !c.obs.Failed && c.Version == c.app.Version && c.app.isChanging()
 }
 
 // slowStartText returns a suffix for the app's status if a copy is past its startup deadline, but is left running because it

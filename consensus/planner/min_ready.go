@@ -16,7 +16,7 @@ func (c *copyPlan) countsForMinReady() bool {
 
 // isDownForStartOrMove reports whether a copy is down only for an orderly start or move.
 func (c *copyPlan) isDownForStartOrMove() bool {
-	return !c.ready && c.host.reporting && !c.isStoppedByUser() && !c.isFailing() && (!c.reportCurrent || c.obs.Age < c.app.deadline)
+	return !c.ready && c.host.reporting && !c.isStoppedByUser() && !c.isFailing() && (!c.reportCurrent || c.obs.Age < c.app.deadline || c.isSpared())
 }
 
 // minReadyRefusal returns why update.min_ready forbids stopping these copies of one app, or "". Copies that are not ready

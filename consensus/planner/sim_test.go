@@ -207,7 +207,7 @@ func (x *proc) observe(now int) CopyObs {
 	default:
 		o.UnreadyFor = o.Age
 		if x.migrates && now < x.readyAt {
-			o.State = CopyRunning
+			o.State, o.Spared = CopyRunning, true
 		}
 		if (goes == "flap" || goes == "dies") && now > x.readyAt {
 			o.UnreadyFor = seconds(1)

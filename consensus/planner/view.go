@@ -76,7 +76,6 @@ type appPlan struct {
 	frozen             bool        // an operator's freeze covers the app, so no automatic change begins
 	capacityWaitReason string      // why the rollout waits for capacity
 	neverFits          bool        // no host will ever have the capacity that the rollout waits for
-	supportsMigration  bool        // all hosts support topology.Assignment.MayMigrate
 	noSurgeCapacity    bool        // no host takes a needed surge copy
 	want               int         // the desired number of copies, without surge copies
 	minReady           int         // update.min_ready; 0 if the app's count is 0
@@ -233,14 +232,13 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 	a := &appPlan{
 		AppEntry: e, halted: e.Rollout.Outcome == topology.OutcomeHeld, want: e.Spec.Copies(),
-		parallel:          max(1, e.Spec.Update.Parallel),
-		healthyFor:        e.Spec.Update.HealthyFor.Std(),
-		deadline:          durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
-		grace:             durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
-		replacesLost:      e.Spec.Disconnect.Policy != intent.DisconnectKeep,
-		programs:          v.obs.Programs,
-		lacks:             v.obs.Lacks,
-		supportsMigration: v.state.FeatureLevel() >= topology.LineageLevel,
+		parallel:     max(1, e.Spec.Update.Parallel),
+		healthyFor:   e.Spec.Update.HealthyFor.Std(),
+		deadline:     durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
+		grace:        durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
+		replacesLost: e.Spec.Disconnect.Policy != intent.DisconnectKeep,
+		programs:     v.obs.Programs,
+		lacks:        v.obs.Lacks,
 	}
 
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.newVersionTrafficOf(a)

@@ -30,8 +30,8 @@ type Assignment struct {
 	// Standby is set if the host must not start this copy. The assignment then only provides the environment for a one-off
 	// command.
 	Standby bool `json:"standby,omitempty"`
-	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayRunDataMigration. It is
-	// always false below mesh level LineageLevel.
+	// MayMigrate is set if the copy's first start may migrate data; see App.MayRunDataMigration. Only agents before
+	// WriterLevel read it, and then spare that start. It is always false below mesh level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
 }
 

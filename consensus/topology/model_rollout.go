@@ -121,7 +121,7 @@ func (a App) canShareVolumesWithSurge() bool {
 	})
 }
 
-// MayRunDataMigration reports whether a copy might run a data migration when it starts, and so must not be interrupted. That is
+// MayRunDataMigration reports whether a copy might run a data migration when it starts. That is
 // assumed when a new version starts on data that the stable version wrote. It returns false if the copy only reloads its
 // configuration, or if only secrets have changed.
 func (a App) MayRunDataMigration(p Placement) bool {

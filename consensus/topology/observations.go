@@ -208,8 +208,10 @@ type CopyObs struct {
 	SmokeWhy string     // why the smoke checks failed
 
 	Restarts int // number of restarts within this generation
-	// SlowStart is true if the copy fails its health checks but is left running. That is done on the first start of a new
-	// version, so as not to interrupt a schema migration.
+	// Spared is true while the host waits for run.before or for the start of a copy with data, and sees progress. The
+	// copy then has no deadline.
+	Spared bool `json:"-"`
+	// SlowStart is true if such a copy has failed its health checks too often. Agents before WriterLevel report only this.
 	SlowStart bool `json:"-"`
 	// Selected lists the role-based ports whose traffic this copy gets, for example because a health check found it to be
 	// the database primary. It is empty unless the copy is ready.

@@ -130,6 +130,11 @@ func (d *lifeDriver) Exec(ctx context.Context, spec workload.Spec, argv []string
 	return d.Driver.Exec(ctx, spec, argv)
 }
 
+// ReadActivity implements workload.ActivityReader.
+func (d *lifeDriver) ReadActivity(inst workload.Instance) (workload.Activity, error) {
+	return d.Driver.(workload.ActivityReader).ReadActivity(inst)
+}
+
 // commandDriver is a lifeDriver that also runs commands.
 type commandDriver struct {
 	*lifeDriver

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,7 +35,13 @@ type Stat struct {
 	// Resident is its resident memory in bytes. It is 0 before the first exec, when the memory
 	// may be the parent's.
 	Resident int64
+	// BeforeExec means that the process still runs the program of its parent.
+	BeforeExec bool
+	// CPU is the CPU time of the process and of the children that it has waited for.
+	CPU time.Duration
 }
+
+const clockTick = 10 * time.Millisecond // as user space sees it on every Linux architecture
 
 const flagExiting, flagBeforeExec = 4, 0x40 // PF_EXITING and PF_FORKNOEXEC of the kernel
 
@@ -70,11 +77,16 @@ func parseStat(b []byte) (Stat, error) {
 	s.Session, errs[2] = strconv.Atoi(f[3])
 	s.Start, errs[3] = strconv.ParseUint(f[19], 10, 64)
 	if flags, err := strconv.ParseUint(f[6], 10, 64); err == nil { // field 9 of proc(5): kernel flags
-		s.Exiting = flags&flagExiting != 0
-		if len(f) > 21 && flags&flagBeforeExec == 0 { // field 24 of proc(5): resident pages
+		s.Exiting, s.BeforeExec = flags&flagExiting != 0, flags&flagBeforeExec != 0
+		if len(f) > 21 && !s.BeforeExec { // field 24 of proc(5): resident pages
 			pages, _ := strconv.ParseInt(f[21], 10, 64)
 			s.Resident = pages * int64(os.Getpagesize())
 		}
+	}
+
+	for _, field := range f[11:15] { // fields 14 to 17 of proc(5): utime, stime, cutime and cstime
+		ticks, _ := strconv.ParseInt(field, 10, 64)
+		s.CPU += time.Duration(ticks) * clockTick
 	}
 
 	if len(f) > 48 { // fields 26, 50 and 51 of proc(5): startcode, env_start and env_end

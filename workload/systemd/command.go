@@ -35,6 +35,9 @@ func execStartFor(path string, argv []string, spec workload.Spec) execStart {
 	return execStart{Path: path, Argv: out}
 }
 
+// shellWrapperPrefix begins each script of wrapInShell.
+const shellWrapperPrefix = "eval \"`printf %b '"
+
 // wrapInShell encodes a command as a shell script, using only characters that PID 1 leaves alone:
 //
 //	eval "`printf %b 'exec \0047/bin/x\0047 ...'`"
@@ -64,7 +67,7 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	}
 
 	var b strings.Builder
-	b.WriteString("eval \"`printf %b '")
+	b.WriteString(shellWrapperPrefix)
 	for _, c := range []byte(script.String()) {
 		if (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || strings.IndexByte("0123456789 /.,:=_-", c) >= 0 {
 			b.WriteByte(c)

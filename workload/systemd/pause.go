@@ -79,7 +79,11 @@ func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Request) e
 
 // serviceCgroupDir returns the directory of a service's cgroup v2; empty if it has none.
 func serviceCgroupDir(service map[string]dbus.Variant) string {
-	group := stringProp(service, "ControlGroup")
+	return cgroupDir(stringProp(service, "ControlGroup"))
+}
+
+// cgroupDir returns the directory of a cgroup v2, given its path in the hierarchy; empty if there is none.
+func cgroupDir(group string) string {
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
 		if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil && group != "" {
 			return filepath.Join(root, group)

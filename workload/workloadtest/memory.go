@@ -251,7 +251,8 @@ func (m *Memory) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, fmt.Errorf("start %s: the copy is already running", spec.ID)
 	}
 	h.pids++
-	p := &proc{kind: spec.Command[0], gone: make(chan struct{}), begun: time.Now(), loaded: h.secrets[spec.ID]}
+	_, command := splitCommand(spec.Command)
+	p := &proc{kind: command[0], gone: make(chan struct{}), begun: time.Now(), loaded: h.secrets[spec.ID]}
 	p.inst = workload.Instance{Spec: spec, Start: n, Pid: h.pids, StartTime: uint64(h.pids), Since: p.begun}
 	if err := h.keep(p, n); err != nil {
 		return nil, err
@@ -262,7 +263,7 @@ func (m *Memory) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	h.notify(p.inst, nil)
 	mh := m.handle(p)
 	if p.kind == progExit {
-		code, _ := strconv.Atoi(spec.Command[1])
+		code, _ := strconv.Atoi(command[1])
 		h.endProc(p, workload.Exit{Known: true, Code: code})
 	}
 	return mh, nil
@@ -270,7 +271,7 @@ func (m *Memory) Start(ctx context.Context, spec workload.Spec, n int) (workload
 
 // admit does the part of a start that may wait or fail.
 func (h *Host) admit(ctx context.Context, spec workload.Spec) error {
-	if len(spec.Command) == 0 || !slices.Contains(programs, spec.Command[0]) {
+	if _, command := splitCommand(spec.Command); len(command) == 0 || !slices.Contains(programs, command[0]) {
 		return &workload.StartError{ID: spec.ID, Err: fmt.Errorf("%q does not exist", spec.Command)}
 	}
 	if strings.ContainsAny(spec.ID.App, "./") || spec.ID.App == "" || spec.ID.N < 0 {
@@ -328,7 +329,7 @@ func (m *Memory) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	if p := m.host.procs[spec.ID]; p != nil {
 		n, loggedIn = p.inst.Start, p.logsIn()
 	}
-	known := m.host.state[spec.ID]
+	known, startedUp := m.host.state[spec.ID], m.host.procs[spec.ID].hasStartedUp()
 	if len(argv) > 0 && argv[0] == progRemember {
 		m.host.state[spec.ID] = true
 	}
@@ -343,7 +344,8 @@ func (m *Memory) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	case argv[0] == progSleep:
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case argv[0] == progExit && argv[1] != "0", argv[0] == progRecall && !known, argv[0] == progLogin && !loggedIn:
+	case argv[0] == progExit && argv[1] != "0", argv[0] == progRecall && !known, argv[0] == progLogin && !loggedIn,
+		argv[0] == progStartedUp && !startedUp:
 		return nil, errors.New("the check failed")
 	}
 	return nil, nil

@@ -44,9 +44,16 @@ const (
 	progRecall   = "recall"
 	progLogin    = "login" // a check: succeeds if the copy has read secrets, and none is WrongSecret
 	progShell    = "sh"    // runs until it is stopped, whatever its script
+
+	progWork      = "work"
+	progWait      = "wait"
+	progStartedUp = "started-up"
 )
 
-var programs = []string{progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall, progLogin, progShell}
+var programs = []string{
+	progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall, progLogin, progShell,
+	progWork, progWait, progStartedUp,
+}
 
 // MemoryPrograms are those of the in-memory driver.
 func MemoryPrograms() Programs {

@@ -79,6 +79,7 @@ func Run(t *testing.T, h Harness) {
 	if h.DataDir != nil {
 		t.Run("ReplaceDir", func(t *testing.T) { testReplaceDir(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 		t.Run("Output", func(t *testing.T) { testOutput(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
+		t.Run("Activity", func(t *testing.T) { testActivity(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 		t.Run("Settings", func(t *testing.T) { runSettings(t, h) })
 	}
 	if h.VolumePath != nil {

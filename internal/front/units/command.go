@@ -55,9 +55,6 @@ func (s *service) convertCommands(settings []setting) error {
 		}
 		return needsRoot
 	})
-	if len(before) > 0 && !s.isJob() {
-		s.noteUnit("declare a check: without one, the copy counts as ready while run.before still runs")
-	}
 	s.app.Run.Before, err = joinCommands(before)
 	return err
 }

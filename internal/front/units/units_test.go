@@ -222,7 +222,6 @@ func TestUnitConversionReportsEachSettingItCannotConvert(t *testing.T) {
 		"ExecStop=/bin/y -a hunter2":          "ExecStop=/bin/y …: a stop is a signal",
 		"ExecStartPre=/bin/y --token=hunter2": "ExecStartPre=/bin/y …: an argument looks like a password",
 		"Environment=OPTS=-Ddb.pass=hunter2":  "OPTS looks like a password",
-		"ExecStartPre=/bin/migrate":           "declare a check",
 		"ProtectHome=no\nPIDFile=/a":          "",
 		"User=shop\nNoNewPrivileges=1":        "",
 	} {

@@ -19,10 +19,10 @@ import (
 
 var firstOfDB = workload.CopyID{App: "db"}
 
-// migrating returns a version of db whose check passes only after endMigration.
+// migrating returns a version of db that is busy, and whose check passes only after endMigration.
 func migrating(compose bool) intent.App {
 	db := filesApp("/srv/a")
-	db.Checks = []intent.Check{{Type: intent.CheckExec, Command: []string{"recall"}}}
+	db.Run.Command, db.Checks = workloadtest.Working(time.Hour), []intent.Check{{Type: intent.CheckExec, Command: []string{"recall"}}}
 	if compose {
 		db.Service, db.Checks[0].Live = "database", new(false)
 	}
