@@ -69,7 +69,7 @@ func judgeMove(m api.MoveResponse, list []AppStatus) progressVerdict {
 
 	switch {
 	case original != nil && original.Host == m.To:
-		return progressVerdict{done: original.Ready || original.State == topology.CopyStopped, waitReason: statustext.Copy(*original), result: Result{Moved: m.Copy}}
+		return progressVerdict{done: original.Ready || original.GaveUp || original.State == topology.CopyStopped, waitReason: statustext.Copy(*original), result: Result{Moved: m.Copy}}
 	case original == nil && onTarget != nil:
 		return progressVerdict{done: true, result: Result{Moved: onTarget.ID}}
 	case original != nil:
@@ -111,7 +111,7 @@ func judgeGroupMove(m api.MoveResponse, st AppStatus) progressVerdict {
 	}
 	for _, cp := range st.Copies {
 		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule &&
-			st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
+			st.State != topology.AppStopped && !cp.Ready && !cp.GaveUp && cp.State != topology.CopyStopped {
 			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}

@@ -56,7 +56,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 	}
 
 	mesh := &load.DeployedState{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
-	mesh.Dev, mesh.BelowLineage = sets.Dev, sets.Level < topology.LineageLevel
+	mesh.Dev, mesh.BelowLineage, mesh.BelowWriter = sets.Dev, sets.Level < topology.LineageLevel, sets.Level < topology.WriterLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
 		setOf[a.App] = a.Set
@@ -104,6 +104,7 @@ func (c *Client) readMeshViaLegacyAPI(ctx context.Context) (*load.DeployedState,
 // Compose project into apps.
 func meshFromState(state *topology.State) *load.DeployedState {
 	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowLineage: state.FeatureLevel() < topology.LineageLevel}
+	mesh.BelowWriter = state.FeatureLevel() < topology.WriterLevel
 	for _, a := range state.Apps() {
 		mesh.AddApp(a.Set, a.Spec)
 	}

@@ -89,6 +89,9 @@ func (a App) WithDefaults() App {
 	setDefault(&a.Update.Parallel, 1)
 	setDefault(&a.Update.HealthyFor, 5*Second)
 	setDefault(&a.Update.Deadline, 2*Minute)
+	if a.RunsOnce() { // a rollback would run the earlier version again
+		setDefault(&a.Update.OnFailure, OnFailureHold)
+	}
 	setDefault(&a.Update.OnFailure, OnFailureRollback)
 	setDefault(&a.Disconnect.Policy, DisconnectReplace)
 	setDefault(&a.Disconnect.Grace, 5*Second)

@@ -176,12 +176,12 @@ type Check struct {
 }
 
 // Restart controls how a host restarts a copy. The first restart is immediate, and later ones back off with jitter. The host
-// never gives up.
+// gives up only with Never.
 type Restart struct {
 	Limit      int      `json:"limit,omitempty"`                      // restarts within Window before an event reports needs_human; default 5
 	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // the period in which restarts count towards Limit; default 10m
 	BackoffMax Duration `json:"backoff_max,omitempty" hcl:",nonzero"` // the longest wait before a restart; default 1m
-	// Never disables retries of a job: a run is not repeated after a failure, a reboot or the loss of its host. In HCL,
+	// Never starts a copy, or a run of a job, only once: not again after a failure, a reboot or the loss of its host. In HCL,
 	// write limit = 0.
 	Never bool `json:"never,omitempty" hcl:",derived"`
 	// On is RestartOnExit (the default), or RestartOnFailure: a copy that exits with 0 is done.
@@ -193,6 +193,12 @@ const (
 	RestartOnExit    = "exit"    // a copy that ends is restarted
 	RestartOnFailure = "failure" // a copy that exits with 0 is done
 )
+
+// RunsOnce reports whether the app is no job, but its copies are never restarted.
+func (a App) RunsOnce() bool { return a.Restart.Never && !a.Once && a.Schedule == "" }
+
+// MayEnd reports whether the app is no job, but a copy that exits with 0 is done.
+func (a App) MayEnd() bool { return a.Restart.On == RestartOnFailure || a.RunsOnce() }
 
 // The values of Update.Strategy and Update.OnFailure.
 const (

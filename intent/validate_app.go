@@ -191,8 +191,8 @@ func (p Place) checkPlacementRules(f field) {
 // checkLifecycle validates the restart, update, disconnect and stop settings.
 func (a App) checkLifecycle(f field) {
 	f.at("restart.limit").checkRange(a.Restart.Limit, 1, 10000)
-	if a.Restart.Never && !a.Once && a.Schedule == "" {
-		f.at("restart.limit").fail("0 is for jobs, and a service is always restarted; add once = true, or write at least 1")
+	if a.RunsOnce() && a.Singleton {
+		f.at("restart.limit").fail("a singleton is always restarted; write at least 1, or use once = true for a program that ends")
 	}
 	if a.Restart.On != "" {
 		f.at("restart.on").checkOneOf(a.Restart.On, RestartOnExit, RestartOnFailure)

@@ -88,7 +88,7 @@ type Spec struct {
 	// Empty tells a member of a clustered app why its volumes have no data. The program receives it in the environment
 	// variable GANGLION_EMPTY. It is set only if the app declares `peers = true`; see topology.EmptyCause.
 	Empty string `json:"empty,omitempty"`
-	// Once marks a job. If the job exits while no agent runs, the driver should keep its exit status for the next agent; see
+	// Once marks a job, or another copy that is never restarted. If it exits while no agent runs, the driver should keep its exit status for the next agent; see
 	// the interface ExitStatusStore.
 	Once bool `json:"once,omitzero"`
 	// MayEnd marks a service that is done when it exits with 0. Neither the agent nor systemd may restart it then, and the

@@ -23,6 +23,7 @@ type DesiredState struct {
 	Policy     Policy
 	Stopped    string // why the copy should not run although it is placed here; empty if it should run
 	Continues  ReloadPolicy
+	Ended      *RunEnd // set if the copy must not start, because it has had its only run
 }
 
 // Input is an event that Supervisor.Step handles. It is one of DesiredStateChanged, Adopted, SavedStateLoaded, Started, StartFailed, Exited,

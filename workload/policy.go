@@ -25,6 +25,7 @@ const (
 type Policy struct {
 	Once    bool          // the app is a job: it is not restarted after exit code 0, or after Limit retries
 	MayEnd  bool          // the app is a service that, after exit code 0, is not restarted until the next boot
+	Never   bool          // the app is a service that is not restarted after any exit, or after a boot
 	Timeout time.Duration // for a job: the longest run time of one instance; 0: no limit
 	// Limit is how often a service may restart within Window before an operator is alerted. For a job it is the total number
 	// of retries, and 0 allows none.
@@ -68,7 +69,8 @@ func PolicyOf(app intent.App) (Policy, error) {
 
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
-		MayEnd:     app.Restart.On == intent.RestartOnFailure,
+		MayEnd:     app.MayEnd(),
+		Never:      app.RunsOnce(),
 		Timeout:    app.Run.Timeout.Std(),
 		Limit:      cmp.Or(max(app.Restart.Limit, 0), 5),
 		Window:     cmp.Or(app.Restart.Window.Std(), 10*time.Minute),
@@ -80,7 +82,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 		Data:       app.WritesData(),
 		Deadline:   cmp.Or(app.Update.Deadline.Std(), 2*time.Minute),
 	}
-	if app.Restart.Never {
+	if app.Restart.Never && p.Once {
 		p.Limit = 0
 	}
 
@@ -91,7 +93,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 			Timeout:  cmp.Or(c.Timeout.Std(), time.Second),
 			Grace:    cmp.Or(c.Grace.Std(), 10*time.Second),
 			Failures: cmp.Or(max(c.Failures, 0), 3),
-			Live:     c.Live == nil || *c.Live,
+			Live:     (c.Live == nil || *c.Live) && !p.Never, // the copy would stay down
 			Selects:  c.Selects,
 		})
 	}

@@ -29,7 +29,7 @@ type SavedState struct {
 	// version that it runs now.
 	ReloadedFrom uint64
 	Version      string
-	// Begun ensures that a job without retries starts at most once. It holds the last generation for which a start was
+	// Begun ensures that a copy without retries starts at most once. It holds the last generation for which a start was
 	// attempted. The caller sets and saves it before the start, so that it survives a reboot. The Supervisor never sets it.
 	Begun uint64
 }
@@ -75,16 +75,20 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	saved := s.savedState
 	s.savedState = SavedState{}
 
-	// A job that may start only once, and whose run was interrupted, has failed for good.
-	if saved.Begun == s.generation && saved.Begun != 0 && s.inst == nil && !s.hasCompleted() && (saved.Generation != s.generation || !saved.GaveUp && !saved.Up) {
+	// A copy that may start only once, and whose run was interrupted, has failed for good.
+	startsOnce := s.desired.Policy.Once || s.desired.Policy.Never
+	if startsOnce && saved.Begun == s.generation && saved.Begun != 0 && s.inst == nil && !s.hasCompleted() && (saved.Generation != s.generation || !saved.GaveUp && !saved.Up) {
 		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
-		s.why = reason{text: "its host or agent went down during the run, and restart.limit = 0 allows no other try"}
+		s.why = reason{text: "its host or agent went down during the run"}
+		if s.desired.Policy.Once {
+			s.why.text += ", and restart.limit = 0 allows no other try"
+		}
 		s.emitNeedsHuman(now, out)
 		return
 	}
 
 	if saved.Generation != s.generation {
-		if s.desired.Policy.MayEnd { // a service that has exited with 0 runs again after a reboot, unlike a job
+		if s.desired.Policy.MayEnd && !s.desired.Policy.Never { // a service that has exited with 0 runs again after a reboot, unlike a job
 			s.completed = 0
 		}
 		return
@@ -114,7 +118,7 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	case saved.Up && s.desired.Stopped == "":
 		out.emitEvent(CopyEvent{Kind: NoteExited, Instance: saved.lastRunningInstance(s.desired.Version), Exit: Exit{At: now}})
 		s.restartCause, s.exitAt, s.why = NoteExited, now, exitReason("ended while no agent watched, how is not known")
-		s.countFailure(now, out)
+		s.countFailedRun(now, out)
 	case saved.Held:
 		s.failure.state, s.restartCause = StateBackoff, NoteExited
 	case saved.RetryAt.After(now):

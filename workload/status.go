@@ -15,6 +15,7 @@ type Status struct {
 	// decides that for each port. It is empty unless the copy is ready.
 	Selected  []string
 	Failed    bool   // this generation of the copy has failed, and cannot work without a change
+	GaveUp    bool   // the copy has Policy.Never, and its run has failed
 	Spared    bool   // the copy is starting, and update.deadline does not apply to it yet
 	SlowStart bool   // the checks have failed too often, but spare the copy
 	Completed uint64 // the last generation that ran to completion; 0: none
@@ -75,6 +76,7 @@ func (s *Supervisor) Status() Status {
 	if s.inst != nil && s.inst.Spec.Generation == s.generation && s.desired != nil {
 		st.Spared = s.startup.extendsDeadline(s.desired.Policy)
 	}
+	st.GaveUp = s.gaveUp && st.State == StateFailed && s.desired.Policy.Never
 	if st.Ready {
 		st.Selected = s.health.portsPassingRoleCheck()
 	}
@@ -85,7 +87,7 @@ func (s *Supervisor) Status() Status {
 	case s.desired != nil && s.desired.Stopped != "":
 		st.Why, st.WhyIsExit = s.desired.Stopped, false
 	case s.hasCompleted() && s.desired.Policy.MayEnd:
-		st.Why, st.WhyIsExit = "done: "+st.Why, false
+		st.Why, st.WhyIsExit = donePrefix+st.Why, false
 	case s.inst != nil && !st.Ready && st.Why == "":
 		if st.Why = s.health.notReadyReason(); s.startup.phase == phaseBefore && s.startup.last.Before {
 			st.Why = BeforeName + " is running"

@@ -50,7 +50,7 @@ type Supervisor struct {
 	restartCause    CopyEventKind // the event that causes the next start; empty: it is a first start
 	failure         failureState
 	tries           int  // failed runs of a job
-	gaveUp          bool // the job is not tried again
+	gaveUp          bool // the job, or the copy with Policy.Never, is not tried again
 	readinessLoss   ReadinessLoss
 	why             reason
 	oom             OOM // the OOM kill, if any, of the last run that ended
@@ -143,6 +143,7 @@ func (s *Supervisor) onDesiredState(now time.Time, desired *DesiredState, out *O
 	if desired != nil {
 		s.stopRule = desired.Policy.Stop
 		s.switchGeneration(now, desired, out)
+		s.gaveUp = s.gaveUp && (desired.Policy.Once || desired.Policy.Never) // the policy can change within a generation
 	}
 	for _, e := range missed {
 		s.onExited(now, e.exit, out)
@@ -155,11 +156,14 @@ func (s *Supervisor) switchGeneration(now time.Time, t *DesiredState, out *Outpu
 		return
 	}
 	s.resetForGeneration(now, t.Generation)
-	if s.inst != nil && s.inst.Spec.Generation == t.Generation {
+	runs := s.inst != nil && s.inst.Spec.Generation == t.Generation
+	if runs {
 		s.starts = s.inst.Start
 		s.beginWatching(now, t.Policy, true)
 	}
-	s.restoreSavedState(now, out)
+	if s.restoreSavedState(now, out); t.Ended != nil && !runs {
+		s.takeOverEndedRun(*t.Ended)
+	}
 }
 
 // frozenReason is the status text of a copy that has exited and is not restarted because of a hard freeze.
@@ -316,7 +320,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		s.readinessLoss.recordIfLongestReady(s.exitAt, wasReady, s.why)
 		// The checks have spared the copy in vain, so it fails as if they had not.
 		s.failure.generationFailed = s.failure.generationFailed || slow && !s.wasStable
-		s.countFailure(now, out)
+		s.countFailedRun(now, out)
 	}
 
 	if exit.Successor == nil {
@@ -331,6 +335,16 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		by = "keeper"
 	}
 	out.emitEvent(CopyEvent{Kind: NoteRestarted, Cause: kind, Instance: *s.inst, After: now.Sub(exit.At), By: by})
+}
+
+// countFailedRun is countFailure for a copy whose program has run. A copy with Policy.Never is given up.
+func (s *Supervisor) countFailedRun(now time.Time, out *Output) {
+	if !s.desired.Policy.Never {
+		s.countFailure(now, out)
+		return
+	}
+	s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
+	s.emitNeedsHuman(now, out)
 }
 
 // countFailure counts a failure, and schedules the restart after its back-off, or gives up a job that is over its limit.

@@ -30,6 +30,7 @@ type CopyReport struct {
 	LapsedMS  int64  `json:"lapsed_ms,omitempty"`
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
+	GaveUp    bool `json:"gave_up,omitempty"`    // the copy has failed, and is never restarted
 	Spared    bool `json:"spared,omitempty"`     // the copy is starting, and update.deadline does not apply to it yet
 	SlowStart bool `json:"slow_start,omitempty"` // the copy keeps running although its first checks fail
 
@@ -59,7 +60,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		ID: id, Version: o.Version, Generation: o.Generation, State: o.State, Ready: o.Ready,
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
 		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart, Selected: o.Selected,
-		Spared: o.Spared, Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
+		GaveUp: o.GaveUp, Spared: o.Spared, Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes, Crashes: o.Crashes, Loading: o.Loading, LoadFailed: o.LoadFailed,
 	}
@@ -78,7 +79,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart, Selected: c.Selected,
-		Spared: c.Spared, Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
+		GaveUp: c.GaveUp, Spared: c.Spared, Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes, Crashes: c.Crashes, Loading: c.Loading, LoadFailed: c.LoadFailed,
 	}

@@ -64,6 +64,9 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 	}
 	policy.Stable = cfg.Stable
 	assigned.target = workload.DesiredState{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.ReloadPolicy(p.Reload)}
+	if policy.Never {
+		assigned.target.Ended = (*workload.RunEnd)(p.Ended)
+	}
 	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
 		assigned.target.Stopped = "stopped; start it with: ganglion start " + assigned.id.String()
 	}
@@ -73,9 +76,9 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 		User: app.Run.User, Dir: app.Run.Dir, Volumes: driverMountedVolumes(app),
 		CPU: app.Resources.MaxCPU(), Memory: int64(app.Resources.MaxMemory()),
 		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasPrivilegedPort(app)},
-		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
-		MayEnd:   policy.MayEnd,
-		Once:     app.Once || app.Schedule != "",
+		SelfHeal: !app.Singleton && !policy.Once && !policy.Never,
+		MayEnd:   policy.MayEnd && !policy.Never,
+		Once:     policy.Once || policy.Never,
 	}
 	if app.HasPeers() && app.KeepsData() {
 		assigned.spec.Empty = string(a.WhyVolumesAreEmpty())

@@ -30,7 +30,8 @@ func (r *runner) applyOrDeferAssignment(ctx context.Context, assigned copyAssign
 	}
 	st := r.m.cfg.packageDownloadState(&assigned)
 
-	starts, waitReason := assigned.target.Stopped == "" && assigned.invalidErr == nil && !r.runsAssignedGeneration(assigned), ""
+	starts, waitReason := assigned.target.Stopped == "" && assigned.target.Ended == nil && assigned.invalidErr == nil &&
+		!r.runsAssignedGeneration(assigned), ""
 	if r.dependencies.expired = nil; starts {
 		// Only a first start waits for other apps: not an update in place, a restart or a finished job.
 		last, generation := r.store.last, assigned.target.Generation

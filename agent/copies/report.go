@@ -122,7 +122,7 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 			Version: s.version, Generation: s.st.Generation,
 			State: topology.CopyState(s.st.State), Ready: s.st.Ready,
 			Failed: s.st.Failed, SlowStart: s.st.SlowStart, Done: s.st.Completed, Why: s.st.Why, Restarts: max(s.st.Starts-1, 0),
-			Spared: s.st.Spared, BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
+			GaveUp: s.st.GaveUp, Spared: s.st.Spared, BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
 			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: topology.SelectionOf(s.st.Selected...),
 		},
 		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects,
@@ -169,7 +169,7 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 	a, b := s.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
 		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed &&
-		a.Spared == b.Spared && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
+		a.GaveUp == b.GaveUp && a.Spared == b.Spared && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
 		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter &&
 		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&

@@ -34,7 +34,7 @@ type restartStateStore struct {
 // supervisor's state file, so that it survives the loss of that file.
 type jobCompletionFile struct {
 	Completed uint64 `json:"completed"`
-	Begun     uint64 `json:"begun,omitempty"` // identifies the last run that was started; only for jobs that must not run twice
+	Begun     uint64 `json:"begun,omitempty"` // identifies the last run that was started; only for copies that must not run twice
 }
 
 // supervisorStateFile is a workload.SavedState on disk. Its times are milliseconds on the boot clock,

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -291,7 +292,12 @@ func (r *runner) saveState() {
 	if mem.Generation == 0 {
 		return // the runner has no assignment yet, so there is nothing to save
 	}
-	if err := r.store.saveIfChanged(time.Now(), mem); err != nil {
+	err := r.store.saveIfChanged(time.Now(), mem)
+	// A reload or an apply can make a running instance the only run of its generation.
+	if mem.Up && r.assignment.target.Policy.Never && r.store.done.Begun != mem.Generation {
+		err = errors.Join(err, r.store.recordGenerationStart(mem.Generation))
+	}
+	if err != nil {
 		r.m.log.Warn("save supervision state", "copy", r.id.String(), "error", err)
 		return
 	}

@@ -76,7 +76,7 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	}
 	if r.assignment.app.Restart.Never {
 		if err := r.store.recordGenerationStart(spec.Generation); err != nil {
-			return workload.StartFailed{Kind: workload.FailedWaiting, Why: "record the start of a job that must not run twice: " + err.Error()}
+			return workload.StartFailed{Kind: workload.FailedWaiting, Why: "record the start of a copy that must not run twice: " + err.Error()}
 		}
 	}
 

@@ -183,7 +183,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 			if !p.Stopped && p.Leaving == "" && !a.IsIdleBlueGreenCopy(p) {
 				entry.Copies = append(entry.Copies, copyEntry(p, entry.Routed, reports, previous))
 				r, reported := reports[p.Host]
-				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.Restart.On != "" && previous.Apps[name].Done
+				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.MayEnd() && previous.Apps[name].Done
 			}
 		}
 		t.Apps[name] = entry

@@ -120,8 +120,8 @@ func (l *localAPI) localStatus(app string) []topology.AppStatus {
 		st := &out[len(out)-1]
 		cs := l.localCopyStatus(c)
 		spec := specs[c.ID.App].Spec
-		cs.Done = (spec.Restart.On != "" || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
-		if cs.Done && spec.Restart.On == "" { // a job is always stopped after its run, so that needs no explanation
+		cs.Done = (spec.MayEnd() || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
+		if cs.Done && !spec.MayEnd() { // a job is always stopped after its run, so that needs no explanation
 			cs.Why = ""
 		}
 		if st.Copies = append(st.Copies, cs); cs.Done {

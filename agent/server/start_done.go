@@ -4,11 +4,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// allCopiesDone reports whether copy n of an app, or each copy if n is nil, has exited successfully and is not stopped.
+// allCopiesDone reports whether copy n of an app, or each copy if n is nil, has ended for good and is not stopped.
 // A request to start such copies must restart them.
 func (aa *appsAPI) allCopiesDone(state *topology.State, app string, n *int) (done bool) {
 	a, _ := state.App(app)
-	if a.Spec.Restart.On == "" {
+	if !a.Spec.MayEnd() {
 		return false
 	}
 	obs := aa.view.leader.Observations(state)
@@ -16,7 +16,9 @@ func (aa *appsAPI) allCopiesDone(state *topology.State, app string, n *int) (don
 		if n != nil && p.N != *n {
 			continue
 		}
-		if done = !p.Stopped && obs.Hosts[p.Host].Copies[p.Key()].Completed(p.Generation); !done {
+		o := obs.Hosts[p.Host].Copies[p.Key()]
+		ended := o.Completed(p.Generation) || o.GaveUp && o.Generation == p.Generation || p.Ended != nil && o.State != topology.CopyRunning
+		if done = !p.Stopped && ended; !done {
 			break
 		}
 	}

@@ -110,6 +110,7 @@ func (p *planner) decide() Decision {
 			p.rollouts.checkForFailure(a)
 		}
 		p.placements.removeSurplus(a)
+		p.placements.recordEndedRuns(a)
 		if !a.frozen {
 			p.surge.removeObsoleteCopies(a)
 		}

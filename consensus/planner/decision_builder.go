@@ -66,7 +66,7 @@ func (d *decisionBuilder) updatePlacement(a *appPlan, c *copyPlan, next topology
 	if c.host != nil && !c.runEnded {
 		c.host.release(a, c.Placement)
 	}
-	next.Stopped, next.Departure = a.WantsCopyStopped(next), d.view.departureFor(c, next)
+	next.Stopped, next.Departure, next.Ended = a.WantsCopyStopped(next), d.view.departureFor(c, next), c.endOfRunFor(next)
 	c.Placement, c.host = next, d.view.byName[next.Host]
 	c.host.reserve(a, next)
 	if g := a.group; g != nil && !g.isPinned() {

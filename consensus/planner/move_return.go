@@ -61,7 +61,7 @@ func (v *meshView) leavesItsDataBehind(c *copyPlan) bool {
 // hostToReturnTo returns the host to which a copy returns if it fails now, or nil.
 func (v *meshView) hostToReturnTo(c *copyPlan) *hostPlan {
 	d, a := c.Departure, c.app
-	if d == nil || d.Host == c.Host || c.Stopped || a.FailedToStartOn(c.Host) || a.lacksData(c.N) {
+	if d == nil || d.Host == c.Host || c.Stopped || c.Ended != nil || a.FailedToStartOn(c.Host) || a.lacksData(c.N) {
 		return nil
 	}
 	old, age := v.byName[d.Host], v.obs.Now.Sub(time.UnixMilli(d.Arrived))

@@ -79,10 +79,10 @@ func (a *appPlan) replacedCopy(c *copyPlan) *copyPlan {
 }
 
 // allowsReplacements reports whether a copy of the app may move by starting its successor before it stops. The app must be
-// stateless and free to change hosts, with no rollout under way. Clustered apps and apps with a stop-first update order are
-// excluded.
+// stateless and free to change hosts, with no rollout under way. Clustered apps, apps that run once and apps with a
+// stop-first update order are excluded.
 func (a *appPlan) allowsReplacements() bool {
-	return a.isStableStatelessUngrouped() && !a.hasPeers && a.Spec.Update.Order != intent.OrderStopFirst
+	return a.isStableStatelessUngrouped() && !a.hasPeers && !a.Spec.RunsOnce() && a.Spec.Update.Order != intent.OrderStopFirst
 }
 
 // isStableStatelessUngrouped reports whether a replicated app without volumes or a group runs as declared, with no

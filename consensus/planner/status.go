@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
@@ -194,10 +195,13 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
-		cs.Ready, cs.Done = o.Ready && c.host.reporting, c.done && c.ready
+		cs.Ready, cs.Done, cs.GaveUp = o.Ready && c.host.reporting, c.done && c.ready, c.reportCurrent && o.GaveUp
 		cs.Presumed = o.Ready && !c.host.reporting && !a.Spec.Singleton && (c.host.obs.Alive || c.host.obs.Hung)
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
+		}
+		if cs.GaveUp {
+			o.Why += "; it is never restarted; to run it again: " + phrase.FormatCommand("start", cs.ID)
 		}
 		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.IsLeavingAfterFailures() || a.failingCopyMoveReason(c) != "") {
 			cs.Why = o.Why + "; " + why // show why the copy fails first, and then why it cannot move

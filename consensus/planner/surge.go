@@ -125,7 +125,7 @@ func (p *surgePlanner) addMissingCopies(a *appPlan) {
 func (a *appPlan) wantedSurgeCopies() int {
 	// Use no surge copies for an app that does its work and then exits. An extra copy would repeat that work, and there is
 	// no traffic to keep serving.
-	if a.Spec.Restart.On != "" && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done }) {
+	if a.Spec.MayEnd() && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done || c.Ended != nil }) {
 		return 0
 	}
 

@@ -316,8 +316,9 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 	if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 		return unknownCopy("restart", key)
 	}
-	p, _ := ed.state.copies.Get(copyKey(key))
-	ed.tx.putPlacement(*p)
+	p, _ := ed.state.Placement(key)
+	p.Ended = nil
+	ed.tx.putPlacement(p)
 	return nil
 }
 

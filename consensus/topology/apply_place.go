@@ -109,6 +109,9 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 	if p.N < 0 || p.N >= intent.MaxCopies {
 		return reject(RejectInvalid, "place copy %s: number is not within 0 and %d", p.Key(), intent.MaxCopies-1)
 	}
+	if p.Ended != nil && len(p.Ended.Why) > 1024 {
+		return reject(RejectInvalid, "place copy %s: reason for its end is longer than 1024 bytes", p.Key())
+	}
 	if len(p.Leaving) > 1024 {
 		return reject(RejectInvalid, "place copy %s: reason to leave is longer than 1024 bytes", p.Key())
 	}

@@ -140,6 +140,7 @@ type PutIntents struct {
 	// RuleForms is set if a reflex reads a sense by its name, waits for a sense to settle or reads a variable of BatchLevel,
 	// or if a command of a reflex or a sense has several lines or a literal "${".
 	RuleForms bool `json:"rule_forms,omitempty"`
+	RunsOnce  bool `json:"runs_once,omitempty"` // an app that is no job is never restarted; see intent.App.RunsOnce
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

@@ -362,6 +362,10 @@ var features = []Feature{
 	{Level: BatchLevel, Fields: []string{"topology.Placement.Departure", "topology.MoveCopy.Failed", "topology.Unfit.Why", "topology.UnfitHost.Why"}},
 
 	{Level: WriterLevel, Name: "same_on_all_hosts of a mount", Fields: []string{"intent.Mount.SameOnAllHosts"}},
+	{
+		Level: WriterLevel, Name: "restart.limit = 0 without a job", Fields: []string{"topology.PutIntents.RunsOnce", "topology.Placement.Ended"},
+		usedBy: intent.App.RunsOnce,
+	},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

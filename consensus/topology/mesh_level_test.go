@@ -119,7 +119,8 @@ func TestOlderAgentIsReportedAsLackingAppFeaturesOfNewerLevels(t *testing.T) {
 		{intent.App{Volumes: map[string]intent.Volume{"data": {}}}, 1, "volumes"},
 		{intent.App{Run: intent.Run{Timeout: intent.Hour}}, 4, "run.timeout"},
 		{intent.App{Checks: []intent.Check{{}, {Status: []int{401}}}}, 4, "scheme, headers or status of a check"},
-		{intent.App{Restart: intent.Restart{Never: true}}, 4, "restart.limit = 0"},
+		{intent.App{Once: true, Restart: intent.Restart{Never: true}}, 4, "restart.limit = 0"},
+		{intent.App{Restart: intent.Restart{Never: true}}, WriterLevel, "restart.limit = 0 without a job"},
 		{intent.App{Run: intent.Run{Command: []string{intent.Literal("${HOME}")}}}, 4, "literal ${"},
 		{intent.App{Secrets: map[string]intent.Secret{"pw": {}}}, 5, "secrets"},
 	} {

@@ -136,10 +136,18 @@ type Placement struct {
 	Goal string `json:"goal,omitempty"`
 	// Departure is set while a move or a drain stops a ready copy, and stays on its new host.
 	Departure *Departure `json:"departure,omitempty"`
+	// Ended is set if the copy is never restarted and has had its run. Its host does not start it.
+	Ended *RunEnd `json:"ended,omitempty"`
 	// Reload is set by Apply if the running process can take on this placement without a restart.
 	Reload Reload `json:"reload,omitzero"`
 	// Cause is what led to the copy's latest placement, update or restart. Apply sets it, and it is used only in events.
 	Cause Cause `json:"cause,omitzero"`
+}
+
+// RunEnd says how the only run of a copy has ended; see intent.App.RunsOnce.
+type RunEnd struct {
+	Done bool   `json:"done,omitempty"` // the copy has exited with 0
+	Why  string `json:"why,omitempty"`
 }
 
 // Key names the copy that p places.

@@ -207,7 +207,8 @@ type CopyObs struct {
 	SmokeEnd SmokeState // outcome of the smoke checks; empty while they run
 	SmokeWhy string     // why the smoke checks failed
 
-	Restarts int // number of restarts within this generation
+	Restarts int  // number of restarts within this generation
+	GaveUp   bool `json:"-"` // the copy has failed in its only run; see intent.App.RunsOnce
 	// Spared is true while the host waits for run.before or for the start of a copy with data, and sees progress. The
 	// copy then has no deadline.
 	Spared bool `json:"-"`

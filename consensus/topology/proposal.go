@@ -43,6 +43,7 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
 		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, intent.Reflex.Cordons)
 		put.RuleForms = put.RuleForms || slices.ContainsFunc(spec.Reflexes, needsBatchLevel)
+		put.RunsOnce = put.RunsOnce || spec.RunsOnce()
 		backup, _ := spec.Backup()
 		put.FileTests = put.FileTests || scratchcopy.TestsFiles(backup.Verify)
 	}

@@ -332,7 +332,7 @@ func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bo
 
 		oldState := *ed.state
 		before := ed.state.copies
-		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})
+		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports, Ended: p.Ended})
 		if ed.placements.checkCountsAndPorts(before, []Placement{p}) != nil {
 			// Undo the placement. The host stays flagged as changed, which only costs it a redundant update.
 			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = oldState.copies, oldState.copiesByHost, oldState.orphans

@@ -265,6 +265,8 @@ type CopyStatus struct {
 	// SlowStart is true if the copy has not passed its first check in time, but keeps running because it may be
 	// migrating data.
 	SlowStart bool `json:"slow_start,omitempty"`
+	// GaveUp is true if the copy has failed, and its app says that it is never restarted.
+	GaveUp bool `json:"gave_up,omitempty"`
 	// Selected lists the role-based ports that this copy serves, for example because a health check found it to be the
 	// primary.
 	Selected []string `json:"selected,omitempty"`

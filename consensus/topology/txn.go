@@ -158,6 +158,9 @@ func (t *txn) applyStoppedStateToCopies(a App) {
 			p.Stopped, p.Ports, p.Leaving = true, nil, ""
 			t.storePlacement(p)
 		case a.WantsCopyStopped(p) != p.Stopped:
+			if p.Stopped { // a user starts the copy
+				p.Ended = nil
+			}
 			t.putPlacement(p)
 		}
 	}

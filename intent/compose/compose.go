@@ -30,6 +30,8 @@ type Options struct {
 	// BelowLineage makes the conversion avoid fields that older releases do not support. Set it if any voter runs such a
 	// release. The fields are Port.Local, Update.Order, Volume.KeepFirst, Volume.File, Volume.Owner and Volume.Mode.
 	BelowLineage bool
+	// BelowWriter is the same for Restart.Never of an app that is no job.
+	BelowWriter bool
 	// Direct means that the apps are applied at once, so the user cannot edit them first. The conversion then refuses a
 	// project with a key that it cannot honour, and Result has no HCL.
 	Direct bool

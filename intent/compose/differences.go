@@ -84,6 +84,6 @@ func (p *project) noteDifferencesFromDocker() {
 	}
 	if len(repeated) > 0 {
 		p.addFinding(finding{}, "unlike under Docker, these services start again if they fail: %s. "+
-			"To run a script only once, give it a profile, and use ganglion run", clip.Quoted(strings.Join(repeated, ", ")))
+			`To run a script only once, write restart: "no"`, clip.Quoted(strings.Join(repeated, ", ")))
 	}
 }

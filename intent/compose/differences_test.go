@@ -11,7 +11,8 @@ func TestDifferencesFromDocker(t *testing.T) {
 services:
   db: {image: db, restart: always, domainname: example.com}
   cache: {image: cache, restart: always, tty: false}
-  shell: {image: sh, restart: "no", tty: true, stdin_open: true, environment: {URL: "postgres://shop-db-1:5432"}}
+  script: {image: sh, restart: "no"}
+  shell: {image: sh, tty: true, stdin_open: true, environment: {URL: "postgres://shop-db-1:5432"}}
 `
 	first := must(t, src, Options{Direct: true, SecretSets: map[string]string{}, AllMounts: true})
 	again := must(t, src, Options{Direct: true, SecretSets: map[string]string{}, Apps: deployed("shop", first)})

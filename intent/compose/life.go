@@ -78,8 +78,8 @@ var (
 	alwaysPolicies = []string{"always", "unless-stopped", "any"}
 )
 
-// readRestart converts the restart policy, and decides whether the app is long-running or a job. A failed copy of a
-// long-running app is restarted under any policy.
+// readRestart converts the restart policy, and decides whether the app is long-running or a job. Without a policy, a
+// failed copy of a long-running app is restarted.
 func readRestart(s *service) {
 	n := restartPolicyNode(s)
 	at := cmp.Or(n, s.source).Pos
@@ -97,7 +97,9 @@ func readRestart(s *service) {
 	case policy != "" && policy != "on-failure" && !slices.Contains(neverPolicies, policy):
 		s.reportDifference(at, "restart", "restart %s is not a policy; write always, unless-stopped, on-failure or no", quote(n.Text))
 	case !job && !s.project.Earlier:
-		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.On = intent.RestartOnFailure })
+		// On is set for "no" too, because it is part of the version of an app that an earlier release has deployed.
+		never := slices.Contains(neverPolicies, policy) && !s.project.BelowWriter
+		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.On, a.Restart.Never = intent.RestartOnFailure, never })
 	case !job:
 	case slices.Contains(neverPolicies, policy):
 		s.app.Restart.Never = true

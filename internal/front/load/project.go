@@ -71,9 +71,9 @@ type DeployedState struct {
 	Earlier    bool              // a voter runs an earlier release that has no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	// These two flags are passed on to compose.Options. The first marks a development mesh. The second is true if a voter
+	// These flags are passed on to compose.Options. The first marks a development mesh. The others are true if a voter
 	// runs an older release that lacks some declaration fields.
-	Dev, BelowLineage bool
+	Dev, BelowLineage, BelowWriter bool
 }
 
 // AddApp records an app of the mesh.
@@ -134,7 +134,7 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 		// enough.
 		isolated := slices.ContainsFunc(o.Apps, func(d compose.DeployedApp) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
 		o.HostNetwork = mesh.NoNetworks && (!isolated || slices.Contains(o.Accept, compose.AcceptHostNetwork))
-		o.Dev, o.BelowLineage = mesh.Dev, mesh.BelowLineage
+		o.Dev, o.BelowLineage, o.BelowWriter = mesh.Dev, mesh.BelowLineage, mesh.BelowWriter
 	}
 
 	if o.Earlier = p.legacy; o.Earlier && o.CopyData {
