@@ -25,6 +25,8 @@ type assignmentStore struct {
 type storedAssignments struct {
 	topology.HostAssignments
 	Kept appCreationIndexByCopy `json:"kept,omitempty"`
+	// Retired lists the directories that no copy may use again, until they are in the trash.
+	Retired []topology.CopyKey `json:"retired,omitempty"`
 
 	withVolumes map[string]bool // assigned apps with volumes, plus apps whose volumes an assigned app mounts
 }

@@ -201,7 +201,7 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 		// data would be purged. Prevent that by forgetting the list of data directories.
 		dirs = nil
 	}
-	if err := w.assignments.save(storedAssignments{HostAssignments: assigned, Kept: dirs}); err != nil {
+	if err := w.assignments.save(storedAssignments{HostAssignments: assigned, Kept: dirs, Retired: w.assignments.stored().retiredAfter(assigned)}); err != nil {
 		return err
 	}
 

@@ -70,3 +70,17 @@ func (s *assignmentStore) forgetCopyDirs(purged appCreationIndexByCopy) error {
 		})
 	})
 }
+
+// copiesWithoutVolumes implements data.FileWatch.Copies.
+func (s *assignmentStore) copiesWithoutVolumes() map[workload.CopyID]bool {
+	stored := s.stored()
+	copies := make(map[workload.CopyID]bool, len(stored.Kept))
+	for key := range stored.Kept {
+		copies[workload.CopyID(key)] = false
+	}
+	for _, a := range stored.Assignments {
+		copies[workload.CopyID(a.Placement.Key())] = true
+	}
+	maps.DeleteFunc(copies, func(id workload.CopyID, _ bool) bool { return stored.withVolumes[id.App] })
+	return copies
+}

@@ -53,6 +53,7 @@ func (h *housekeeper) run(ctx context.Context) error {
 		}
 		h.guard.ExpireCloneWarning()
 		h.warnings.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
+		h.clearRetiredDirs(ctx)
 		h.purgeDeletedApps(ctx)
 	}
 	return nil

@@ -112,6 +112,7 @@ type meshMember struct {
 	prover         *proofs.Prover
 	dumpLoader     *loads.Loader
 	diskUsageMeter *data.DiskUsageMeter
+	fileWatch      *data.FileWatch
 	paths          *hostpaths.Guard
 	copies         *copies.Manager
 	usage          usageMeter
@@ -292,6 +293,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"leases", m.leaseHolder.run},
 		{"housekeeping", m.housekeeper().run},
 		{"stored data", m.diskUsageMeter.Run},
+		{"files of copies", m.fileWatch.Run},
 		{"host paths", m.paths.Run},
 		{"version of restic", m.watchResticVersion},
 		{"locks of restic", m.removeLocksOfKilledRestics},

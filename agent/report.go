@@ -15,7 +15,7 @@ func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWa
 	builder := &hostReportBuilder{
 		self: m.self, pool: m.pool, cfg: m.cfg, warnings: m.warnings, prober: m.prober, assignments: m.assignments,
 		reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing,
-		data: m.data, mirrors: m.mirrors, diskUsageMeter: m.diskUsageMeter, paths: m.paths, driver: m.driver,
+		data: m.data, mirrors: m.mirrors, diskUsageMeter: m.diskUsageMeter, fileWatch: m.fileWatch, paths: m.paths, driver: m.driver,
 		decommission: m.decommission, maintenance: m.maintenance, diskMonitor: m.events.diskMonitor, shutdown: shutdown, settings: settings,
 		memory: totalMemory(), cordon: m.cordon, started: time.Now(),
 	}

@@ -45,6 +45,7 @@ type hostReportBuilder struct {
 	data           *data.Manager
 	mirrors        *mirrors.Manager
 	diskUsageMeter *data.DiskUsageMeter
+	fileWatch      *data.FileWatch
 	paths          *hostpaths.Guard
 	driver         hostDriver
 	decommission   *leaving.Manager
@@ -99,6 +100,7 @@ func (r *hostReportBuilder) report() api.Report {
 	rep.Cordon = r.cordon.CurrentCordon()
 	rep.StoredFresh = r.diskUsageMeter.RequireFresh(rep.Cordon.Cause == topology.CordonDiskFull) // before Stored is read
 	rep.Stored, rep.Removed = r.diskUsageMeter.UsageByApp(), r.driver.removed.Dir()
+	rep.Files = r.fileWatch.Report() // after the copies, so that the files of a stopped copy are listed
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free, rep.Inodes = inv.Lineages, inv.Kept, inv.Free, inv.Inodes

@@ -132,6 +132,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
 	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes,
 		scratch.Open(m.store.dir).MeasureApp)
+	m.fileWatch = &data.FileWatch{Dirs: m.driver.dirs, Copies: m.assignments.copiesWithoutVolumes, Changed: func() { wakeup.Send(m.reportNow) }}
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
@@ -146,7 +147,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 	if m.copies, err = copies.New(m.copiesConfig(copyEvents, directory)); err != nil {
 		return err
 	}
-	m.diskUsageMeter.Changed = m.copies.ChangedFiles
+	m.diskUsageMeter.Changed, m.fileWatch.ChangedFile = m.copies.ChangedFiles, m.copies.ChangedFile
 
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir:     m.cfg.DataDir,
@@ -325,9 +326,10 @@ func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *serv
 		Frozen:     m.automationFreezeForApp,
 		Networks:   netns.New(m.cfg.copyNetworksConfig(m.log)),
 
-		Clear:    m.data.ClearFilesOfDeletedApp,
+		Clear:    m.data.ClaimCopyDir,
 		Data:     m.data.PrepareCopyData,
 		Flush:    m.data.Flush,
+		HasFiles: m.fileWatch.Check,
 		Volumes:  sharedVolumes{m.driver.dirs, m.data},
 		HostPath: m.paths.Bind,
 
@@ -360,6 +362,7 @@ func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
+		Retired: m.assignments.clearRetiredDir, HasFiles: m.fileWatch.Check,
 		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge,
 		Earlier: m.assignments.clearDirOfDeletedApp,
 

@@ -93,7 +93,7 @@ func (a App) WithDefaults() App {
 		setDefault(&a.Update.OnFailure, OnFailureHold)
 	}
 	setDefault(&a.Update.OnFailure, OnFailureRollback)
-	setDefault(&a.Disconnect.Policy, DisconnectReplace)
+	setDefault(&a.Disconnect.Policy, a.defaultDisconnectPolicy())
 	setDefault(&a.Disconnect.Grace, 5*Second)
 
 	if !a.Run.UnresolvedImage() { // an unresolved image may still bring its own stop signal
@@ -146,4 +146,13 @@ func setDefault[T comparable](v *T, defaultValue T) {
 	if *v == zero {
 		*v = defaultValue
 	}
+}
+
+// defaultDisconnectPolicy keeps peers on a lost host, because a replacement would run beside a member of the same name if
+// that host is only cut off. A volume has that effect by itself.
+func (a App) defaultDisconnectPolicy() string {
+	if a.HasPeers() && !a.KeepsData() && !a.Singleton {
+		return DisconnectKeep
+	}
+	return DisconnectReplace
 }

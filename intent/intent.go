@@ -210,8 +210,8 @@ const (
 	OnFailureForward  = "forward"
 )
 
-// The values of Update.Order. By default, the new copy starts before the old one stops only if the app has no volumes
-// of its own.
+// The values of Update.Order. By default, the new copy starts before the old one stops only if the app writes no
+// data.
 const (
 	OrderStartFirst = "start-first" // new copies start before the old ones stop; with volumes, only if all are shared
 	OrderStopFirst  = "stop-first"  // the old copy stops before its replacement starts
@@ -241,7 +241,7 @@ const (
 
 // Disconnect is the policy for the copies of a lost host.
 type Disconnect struct {
-	Policy string   `json:"policy,omitempty"`               // the copies of a lost host run elsewhere (DisconnectReplace, the default) or wait (DisconnectKeep)
+	Policy string   `json:"policy,omitempty"`               // the copies of a lost host run elsewhere (DisconnectReplace, the default) or wait (DisconnectKeep, the default for peers without a volume)
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // silence before a host counts as lost; default 5s
 }
 

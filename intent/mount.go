@@ -24,6 +24,16 @@ type Mount struct {
 // MaxMounts is how many paths of the host an app may mount.
 const MaxMounts = 32
 
+// mountsForVersionHash returns the mounts without the fields that only placement reads.
+func mountsForVersionHash(mounts map[string]Mount) map[string]Mount {
+	out := maps.Clone(mounts)
+	for mountPath, m := range out {
+		m.SameOnAllHosts = false
+		out[mountPath] = m
+	}
+	return out
+}
+
 func normalizeMounts(mounts map[string]Mount) map[string]Mount {
 	if len(mounts) == 0 {
 		return mounts

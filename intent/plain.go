@@ -44,7 +44,7 @@ func (a App) withoutDefaults() App {
 	clearDefault(&a.Update.HealthyFor, defaults.Update.HealthyFor)
 	clearDefault(&a.Update.Deadline, defaults.Update.Deadline)
 	clearDefault(&a.Update.OnFailure, defaults.Update.OnFailure)
-	clearDefault(&a.Disconnect.Policy, defaults.Disconnect.Policy)
+	clearDefault(&a.Disconnect.Policy, a.defaultDisconnectPolicy())
 	clearDefault(&a.Disconnect.Grace, defaults.Disconnect.Grace)
 
 	if a.Run.Layers = nil; a.Run.Image == "" && a.Run.Build == nil { // only without an image: an image may have a default signal of its own

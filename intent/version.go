@@ -11,8 +11,8 @@ import (
 // in. Two apps with equal versions can take over each other's copies without a restart.
 //
 // The hash leaves out the fields count, place, update, stop, disconnect and after. It also leaves out the restart limits,
-// reflexes, routes, a job's timeout, and the service numbers, scrape paths and publishing of ports. Changing any of these
-// restarts nothing.
+// reflexes, routes, a job's timeout, same_on_all_hosts of mounts, and the service numbers, scrape paths and publishing of
+// ports. Changing any of these restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
@@ -35,7 +35,7 @@ func (a App) Version() string {
 		RestartOn string            `json:"restart_on,omitempty"`
 	}{
 		a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets,
-			a.Once || a.Schedule != ""), a.Files, a.Mounts, volumesForVersionHash(a.Volumes), a.Restart.On,
+			a.Once || a.Schedule != ""), a.Files, mountsForVersionHash(a.Mounts), volumesForVersionHash(a.Volumes), a.Restart.On,
 	})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])

@@ -578,6 +578,8 @@ type Report struct {
 	Served   []string `json:"served,omitempty"`
 	Outliers []string `json:"outliers,omitempty"`
 
+	// Files lists the copies that have files in their directory, without those of apps with volumes.
+	Files []topology.CopyKey `json:"files,omitempty"`
 	// StoredFresh says that all of Stored was measured since the host was cordoned for a full disk.
 	StoredFresh bool `json:"stored_fresh,omitempty"`
 
@@ -648,7 +650,7 @@ type MoveResponse struct {
 	Copy     string `json:"copy"`
 	From     string `json:"from,omitempty"` // the copy's previous host; empty if it ran nowhere
 	To       string `json:"to"`
-	// Left lists large data that stays behind on the old host, because the app has no volumes.
+	// Left lists large data that stays behind on the old host.
 	Left []topology.AppData `json:"left,omitempty"`
 	// Group lists the apps that move together, if the app is in a group.
 	Group []string `json:"group,omitempty"`

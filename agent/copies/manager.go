@@ -51,6 +51,8 @@ type Config struct {
 	EndOneOff func(ctx context.Context, id uint64) error
 	// Flush makes the files of a copy with volumes durable. Optional.
 	Flush func(id workload.CopyID) error
+	// HasFiles checks the directory of a copy without volumes for files, so that the host's next report has the result. Optional.
+	HasFiles func(id workload.CopyID) bool
 	// Volumes provides the directories of shared volumes. Nil: there are none.
 	Volumes Volumes
 	// HostPath returns the bind mount for a path of the host, if the host allows that path and has it. The caller fills in

@@ -217,6 +217,7 @@ func (r *runner) publish() {
 	}
 
 	previous := r.published.st // no lock is needed: only this goroutine writes the published state
+	r.checkForFiles(previous, st)
 	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpLoad.pending &&
 		r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(previous, st), r.history.lastOutput(st)
@@ -227,5 +228,16 @@ func (r *runner) publish() {
 	if !v.sameReportAs(&r.published) {
 		r.published = v
 		r.m.notifyChanged()
+	}
+}
+
+// checkForFiles has the copy's directory checked before the leader learns that the copy is ready or has stopped. The leader
+// then decides whether another copy may start beside it, and whether its move needs a transfer.
+func (r *runner) checkForFiles(previous, next workload.Status) {
+	if r.m.cfg.HasFiles == nil || r.assignment.data.ID != 0 || r.id != r.id.ParentCopy() {
+		return
+	}
+	if next.Ready && !previous.Ready || r.assignment.stoppedOnRequest && next.Instance == nil {
+		r.m.cfg.HasFiles(r.id)
 	}
 }

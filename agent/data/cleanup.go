@@ -40,7 +40,7 @@ func (mgr *Manager) recordCopiesThatMayMoveAway(s topology.HostAssignments) {
 	for _, o := range s.Transfers {
 		record := newTransferRecord(s.Era, o)
 		path := mgr.cfg.copyFilePath(record.copyID(), sentSuffix)
-		if o.From != mgr.cfg.Host {
+		if o.From != mgr.cfg.Host || o.Files { // the assignments retire the directory of a copy without volumes
 			continue
 		}
 		var old transferRecord
@@ -165,7 +165,9 @@ func (mgr *Manager) cleanUpEndedTransfer(ctx context.Context, path string, recor
 		return mgr.prepareCopyDataLocked(ctx, id, topology.Data{ID: record.ID, Origin: topology.DataMoved})
 	case location.Number != 0 && location.Number < record.ID: // the move was abandoned and the copy still uses its original data
 		return removeIncomingTransfer(filepath.Dir(path))
-	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id && a.Data.ID == record.ID }):
+	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool {
+		return assignedCopyID(a) == id && (a.Data.ID == record.ID || a.Placement.FilesFrom == record.ID)
+	}):
 		return nil
 	}
 	return mgr.moveTransferToTrash(record)

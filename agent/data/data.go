@@ -42,6 +42,11 @@ type Config struct {
 	// Earlier checks whether a copy's directory was left by a deleted app of the same name. If so, it runs the given cleanup
 	// function. The second argument identifies the current app, by the Raft index of its creation.
 	Earlier func(id workload.CopyID, created uint64, clear func() error) error
+	// Retired checks whether a copy's directory must not be used again. If so, it runs the given cleanup function, and then
+	// forgets the directory.
+	Retired func(id workload.CopyID, clear func() error) error
+	// HasFiles reports whether a copy without volumes has files in its directory.
+	HasFiles func(workload.CopyID) bool
 	// Source returns the HTTP client and URL with which a transfer's data is fetched from another host.
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
 	// Where asks the leader which hosts have the data of an app's copies. known is false if there is no such app.
@@ -89,7 +94,8 @@ type Manager struct {
 // New returns a Manager. It does nothing before Run.
 func New(cfg Config) (*Manager, error) {
 	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil ||
-		cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
+		cfg.Purge == nil || cfg.Earlier == nil || cfg.Retired == nil || cfg.HasFiles == nil ||
+		cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
 	k := &Manager{

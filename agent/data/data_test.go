@@ -120,8 +120,9 @@ func (n *net) start(h *host) {
 		Removed: removed.Open(h.apps),
 		Purge:   func(ctx context.Context, id workload.CopyID) error { return h.cfg.Dirs.ReplaceDir(ctx, id, "") },
 		Earlier: func(workload.CopyID, uint64, func() error) error { return nil },
-		Usage:   func(workload.CopyID) Usage { return Usage{} },
-		Runs:    func(topology.Placement) bool { return false },
+		Retired: func(workload.CopyID, func() error) error { return nil }, HasFiles: func(workload.CopyID) bool { return false },
+		Usage: func(workload.CopyID) Usage { return Usage{} },
+		Runs:  func(topology.Placement) bool { return false },
 		Changed: func() {
 			select {
 			case h.changed <- struct{}{}:

@@ -74,7 +74,7 @@ func (mgr *Manager) localAssignment(id workload.CopyID) (a topology.Assignment, 
 // be wiped by the next start.
 func (mgr *Manager) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
 	id := assignedCopyID(a)
-	if err := mgr.ClearFilesOfDeletedApp(ctx, id, a.Created); err != nil {
+	if err := mgr.ClaimCopyDir(ctx, id, a.Created); err != nil {
 		return err
 	}
 	mgr.dirMu.Lock()

@@ -44,6 +44,7 @@ func TestFailingInstallationIsRetriedAtIntervals(t *testing.T) {
 			Where:   func(context.Context, string) ([]topology.CopyData, bool, error) { return nil, false, os.ErrNotExist },
 			Purge:   func(context.Context, workload.CopyID) error { return nil },
 			Earlier: func(workload.CopyID, uint64, func() error) error { return nil },
+			Retired: func(workload.CopyID, func() error) error { return nil }, HasFiles: func(workload.CopyID) bool { return false },
 			Usage:   func(workload.CopyID) Usage { return Usage{} },
 			Runs:    func(topology.Placement) bool { return false },
 			Changed: func() {},

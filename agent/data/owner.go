@@ -140,12 +140,68 @@ func (mgr *Manager) moveLocalTransferSource(ctx context.Context, record transfer
 	return mgr.cfg.Removed.Delete(e) // the files are gone from the trash, so this only removes their metadata
 }
 
-// ClearFilesOfDeletedApp keeps a new app from inheriting the files of a deleted app of the same name, by moving them to the trash. The new
-// app is identified by the Raft index of its creation.
-func (mgr *Manager) ClearFilesOfDeletedApp(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
+// ClaimCopyDir makes sure that a copy's directory holds no files of another copy. It moves those of a deleted app of the same
+// name, and those of a retired directory, to the trash. It then installs the files that a copy without volumes has brought
+// along. The app is identified by the Raft index of its creation.
+func (mgr *Manager) ClaimCopyDir(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
-	return mgr.clearFilesOfDeletedAppLocked(ctx, id, appCreationIndex)
+	return mgr.claimCopyDirLocked(ctx, id, appCreationIndex)
+}
+
+func (mgr *Manager) claimCopyDirLocked(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
+	if err := mgr.clearFilesOfDeletedAppLocked(ctx, id, appCreationIndex); err != nil {
+		return err
+	}
+	if err := mgr.clearRetiredDirLocked(ctx, id); err != nil {
+		return err
+	}
+	s, _ := mgr.currentAssignments()
+	for _, a := range s.Assignments {
+		if assignedCopyID(a) == id && a.Placement.FilesFrom != 0 {
+			return mgr.installCarriedFiles(ctx, id, a.Placement.FilesFrom)
+		}
+	}
+	return nil
+}
+
+// ClearRetiredDir moves a copy's directory to the trash if it must not be used again. isUnused is called while no copy can claim it.
+func (mgr *Manager) ClearRetiredDir(ctx context.Context, id workload.CopyID, isUnused func() bool) error {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	if !isUnused() {
+		return nil
+	}
+	return mgr.clearRetiredDirLocked(ctx, id)
+}
+
+func (mgr *Manager) clearRetiredDirLocked(ctx context.Context, id workload.CopyID) error {
+	return mgr.cfg.Retired(id, func() error {
+		if !mgr.cfg.HasFiles(id) {
+			return nil
+		}
+		defer mgr.cfg.HasFiles(id)
+		mgr.log.Info("a copy has left its directory for good: setting its files aside", "copy", id.String())
+		return mgr.moveCopyDirToTrash(ctx, id)
+	})
+}
+
+// installCarriedFiles replaces the directory of a copy without volumes by the files of a complete transfer. It does nothing
+// if the transfer was installed before. If only the transfer's record is left, a crash has interrupted its removal.
+func (mgr *Manager) installCarriedFiles(ctx context.Context, id workload.CopyID, transferID uint64) error {
+	if _, arrived := mgr.completedTransfer(id, transferID); !arrived {
+		return nil
+	}
+	if tree := filepath.Join(mgr.incomingTransferDir(transferID), transfer.Data); exists(tree) {
+		if err := mgr.moveCopyDirToTrash(ctx, id); err != nil {
+			return err
+		}
+		if err := mgr.cfg.Dirs.ReplaceDir(ctx, id, tree); err != nil {
+			return fmt.Errorf("put the files that %s has brought along in their place: %w", id, err)
+		}
+	}
+	mgr.cfg.HasFiles(id)
+	return removeIncomingTransfer(mgr.incomingTransferDir(transferID))
 }
 
 func (mgr *Manager) clearFilesOfDeletedAppLocked(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {

@@ -73,7 +73,7 @@ func (h *host) keeps(t *testing.T, want string) removed.Entry {
 
 func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 	for name, purge := range map[string]func(h *host, created uint64) error{
-		"at a start":      func(h *host, created uint64) error { return h.ClearFilesOfDeletedApp(t.Context(), db, created) },
+		"at a start":      func(h *host, created uint64) error { return h.ClaimCopyDir(t.Context(), db, created) },
 		"by housekeeping": func(h *host, created uint64) error { return h.Purge(t.Context(), db, created, h.cfg.Purge) },
 	} {
 		t.Run(name, func(t *testing.T) {

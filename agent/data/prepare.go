@@ -65,7 +65,7 @@ func (mgr *Manager) prepareCopyDataLocked(ctx context.Context, id workload.CopyI
 	}
 	s, _ := mgr.currentAssignments()
 	a := assignmentWithData(s, id, want)
-	if err := mgr.clearFilesOfDeletedAppLocked(ctx, id, a.Created); err != nil {
+	if err := mgr.claimCopyDirLocked(ctx, id, a.Created); err != nil {
 		return err
 	}
 	metadata, err := mgr.metadata.read(a)
@@ -188,6 +188,12 @@ func (mgr *Manager) installArrivedTransfers(ctx context.Context, s topology.Host
 
 	for _, a := range s.Assignments {
 		install(assignedCopyID(a), a.Data)
+		if _, arrived := mgr.completedTransfer(assignedCopyID(a), a.Placement.FilesFrom); arrived {
+			if err := mgr.ClaimCopyDir(ctx, assignedCopyID(a), a.Created); err != nil { // the copy's start tries again, and reports any error
+				mgr.log.Warn("put the files of a copy in their place", "copy", assignedCopyID(a).String(), "error", err)
+				mgr.nextInstall = time.Now().Add(inspectEvery)
+			}
+		}
 	}
 
 	// A copy that a lower count has removed has no assignment, but its mirrors and backups read its directory.

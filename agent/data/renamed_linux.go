@@ -15,11 +15,6 @@ import (
 // Deprecated: Use Manager.
 type Keeper = Manager
 
-// Deprecated: Use ClearFilesOfDeletedApp.
-func (mgr *Manager) Claim(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
-	return mgr.ClearFilesOfDeletedApp(ctx, id, appCreationIndex)
-}
-
 // Deprecated: Use DeleteRetainedData.
 func (mgr *Manager) Delete(ctx context.Context, id string) error {
 	return mgr.DeleteRetainedData(ctx, id)

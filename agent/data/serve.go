@@ -57,8 +57,11 @@ func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) 
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	id, want := assignedCopyID(a), a.Data
-	if err := mgr.clearFilesOfDeletedAppLocked(ctx, id, a.Created); err != nil {
+	if err := mgr.claimCopyDirLocked(ctx, id, a.Created); err != nil {
 		return nil, err
+	}
+	if want.ID == 0 { // a copy without volumes has no metadata
+		return dirTransferHandler(mgr.cfg.Dirs.CopyDir(id), ""), mgr.saveChangedFiles(id)
 	}
 	metadata, err := mgr.metadata.read(a)
 	if err != nil {
@@ -92,10 +95,8 @@ func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) 
 	case stepAdopt:
 	}
 
-	if mgr.cfg.SaveChangedFiles != nil {
-		if err := mgr.cfg.SaveChangedFiles(id); err != nil {
-			return nil, err
-		}
+	if err := mgr.saveChangedFiles(id); err != nil {
+		return nil, err
 	}
 	if metadata = mgr.metadata.readFromDisk(id); metadata.ID != want.ID {
 		return dirTransferHandler(dir, ""), nil
@@ -106,6 +107,13 @@ func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) 
 		metadata.Lineage = forked.Lineage.AtEndOfBranch()
 	}
 	return dirTransferHandler(dir, metadata.Lineage), nil
+}
+
+func (mgr *Manager) saveChangedFiles(id workload.CopyID) error {
+	if mgr.cfg.SaveChangedFiles == nil {
+		return nil
+	}
+	return mgr.cfg.SaveChangedFiles(id)
 }
 
 func dirTransferHandler(dir string, l topology.Lineage) http.Handler {

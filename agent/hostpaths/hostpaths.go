@@ -192,7 +192,7 @@ func (r resolvedRules) inspectPathForScheduler(path string) topology.HostPath {
 		// symbolic link could be used to probe for arbitrary files.
 		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target)
 	case p.Readable && !p.Missing && !p.Agents:
-		p.Empty = isEmptyDir(real)
+		p.Empty, p.Storage = isEmptyDir(real), storageOf(real)
 	}
 	return p
 }

@@ -218,7 +218,7 @@ func sameReport(a, b api.Report) bool {
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) &&
 		slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
-		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) &&
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Files, b.Files) && slices.Equal(a.Lineages, b.Lineages) &&
 		slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && a.StoredFresh == b.StoredFresh && slices.Equal(a.Outliers, b.Outliers) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
@@ -412,6 +412,28 @@ func (hr *HostReports) observe(hosts []topology.Host, members []gossip.Member, n
 	return obs
 }
 
+// copiesWithFiles returns HostObs.Files. An agent of the last release reports only which apps have files.
+func copiesWithFiles(r api.Report, levelsBehind uint) map[topology.CopyKey]bool {
+	if len(r.Files) == 0 && levelsBehind == 0 {
+		return nil
+	}
+	files := make(map[topology.CopyKey]bool, len(r.Files))
+	for _, key := range r.Files {
+		files[key] = true
+	}
+	if topology.WriterLevel+levelsBehind <= topology.Level {
+		return files
+	}
+
+	for _, c := range r.Copies {
+		var key topology.CopyKey
+		if key.UnmarshalText([]byte(c.ID)) == nil && slices.ContainsFunc(r.Stored, func(st api.Stored) bool { return st.App == key.App && st.Bytes > 0 }) {
+			files[key] = true
+		}
+	}
+	return files
+}
+
 // hostObs builds the observation of one host from its gossip member and its last report. The caller holds mu.
 func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) topology.HostObs {
 	ho := topology.HostObs{
@@ -455,6 +477,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 		}
 	}
 
+	ho.Files = copiesWithFiles(r.Report, ho.LevelsBehind)
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)

@@ -212,6 +212,10 @@ func (aa *appsAPI) postAppAction(r *http.Request, _ []byte) (any, error) {
 		cmd.RestartApp = &topology.RestartApp{App: app, N: n}
 	case "dismiss":
 		cmd.Dismiss = &topology.DismissAppWarnings{App: app}
+		if node := aa.raft.Node(); node != nil {
+			stored, _ := node.State().App(app)
+			cmd.Dismiss.MountHome = stored.MayGainMountHome()
+		}
 	default:
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", app, r.PathValue("verb"))
 	}
@@ -256,7 +260,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if preview.Err != nil {
 		return nil, mesh.Rejection(preview.Err)
 	}
-	preview.Data, preview.Left = aa.view.dataOfRemovedApps(state, preview.Changes), aa.view.dataLeftByPlan(state, preview)
+	preview.Data, preview.Left = aa.view.dataOfRemovedApps(state, preview.Changes), aa.view.dataLeftByPlan(state, preview, req.Lose)
 	preview.Hidden = admitted.hidden
 	warnings, err := admitted.warnings(r, state, obs)
 	preview.Warnings = slices.Concat(preview.Warnings, uncompared, warningLines(warnings), topology.WarnIfAlertsOrBackupsEnd(state, preview.Changes))

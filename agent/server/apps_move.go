@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// postMove moves a copy to another host, with its data if the app has volumes.
+// postMove moves a copy to another host, with its volumes and its $STATE_DIR.
 func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	app := r.PathValue("app")
 	n, err := copyNumber(r)
@@ -64,8 +64,18 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 			key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
 
-	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
-	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
+	move := topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}
+	switch files := planner.FindFilesOutsideVolumes(state, obs, key); {
+	case req.Empty && files.Any && !hasData && !ok:
+		move.Empty, move.LeavesFiles = false, true
+	case !req.Empty && !req.Restore && files.Mount != "" && from.Host != req.Host:
+		return nil, api.Errorf(api.CodeRejected, "move %s: %s; or add --empty to leave all its data behind", key, files.Mount)
+	}
+
+	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool {
+		return d.Host != from.Host || d.Host == req.Host || d.MovesWithCopy() && !a.IsJob() && !req.Empty
+	})
+	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
 	return api.MoveResponse{
 		Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left,
 		Group: appGroupMembers(state, app), Warning: planner.QuorumRiskWarningForMove(state, obs, key, req.Host),

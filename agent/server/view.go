@@ -5,7 +5,6 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -158,7 +157,7 @@ func (v *leaderView) appDataFromHostReport(state *topology.State, h topology.Hos
 	return out
 }
 
-// dataOutsideVolumes finds data that an app has written outside its volumes, and that would be lost if a copy moved. It
+// dataOutsideVolumes finds data that an app has written outside its volumes, and that a move or a lost host can cost. It
 // looks for modified config files, a large container layer, and a large STATE_DIR in an app that has no volumes.
 func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
@@ -190,8 +189,8 @@ func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 }
 
 // dataLeftByPlan lists the data outside of volumes that a planned change puts at risk. It covers the copies that would move
-// and the apps that would be updated. An app's STATE_DIR is not listed for an update that changes its volumes.
-func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (out []topology.AppData) {
+// and the apps that would be updated. An app's STATE_DIR is listed only if its host is lost.
+func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview, lost []string) (out []topology.AppData) {
 	moves := p.Moves
 	if p.IfRemoved != nil {
 		moves = slices.Concat(moves, p.IfRemoved.Moves)
@@ -199,12 +198,11 @@ func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (
 
 	seen := map[topology.AppData]bool{}
 	for _, c := range p.Changes {
-		addsVolume := slices.ContainsFunc(c.Fields, func(f intent.FieldChange) bool { return strings.HasPrefix(f.Path, "volumes.") })
 		if c.Kind != intent.ChangeApp || c.Op != intent.OpChange {
 			continue
 		}
 		for _, d := range v.dataOutsideVolumes(state, c.Name) {
-			if !addsVolume || d.Scratch+d.File != "" {
+			if d.Scratch != "" || d.File != "" {
 				seen[d] = true
 				out = append(out, d)
 			}
@@ -212,8 +210,9 @@ func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (
 	}
 
 	for _, m := range moves {
+		app, _ := state.App(m.Copy.App)
 		for _, d := range v.dataOutsideVolumes(state, m.Copy.App) {
-			if d.Host == m.From && !seen[d] {
+			if d.Host == m.From && !seen[d] && (!d.MovesWithCopy() || app.IsJob() || slices.Contains(lost, d.Host)) {
 				seen[d] = true
 				out = append(out, d)
 			}

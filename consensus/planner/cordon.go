@@ -75,20 +75,17 @@ func (c *copyPlan) shouldLeaveCordonedHost() bool {
 	return c.mayLeaveCordonedHost() && !c.hasUndeclaredData()
 }
 
-// hasUndeclaredData reports whether the copy's host has found that the app stores data outside of its declared volumes.
-func (c *copyPlan) hasUndeclaredData() bool { return slices.Contains(c.host.obs.Undeclared, c.App) }
+// hasUndeclaredData reports whether the copy has much data outside of volumes, or has files that no other host can fetch.
+func (c *copyPlan) hasUndeclaredData() bool {
+	return slices.Contains(c.host.obs.Undeclared, c.App) || c.host.cordon == topology.CordonUnreachable && c.hasFiles()
+}
 
 func (c *copyPlan) mayLeaveCordonedHost() bool {
 	a := c.app
 	if c.host.cordon == "" || c.host.cordon == topology.CordonReturning {
 		return false
 	}
-	for _, m := range a.Spec.Mounts { // order does not matter
-		if !m.ReadOnly {
-			return false
-		}
-	}
-	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
+	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && !c.hasMountHome() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
 // timeUntilCordonMove returns how much longer a copy stays on its cordoned host before its move begins.
@@ -140,7 +137,7 @@ func (c *copyPlan) mustStopToLeaveCordonedHost() bool {
 		return true
 	}
 
-	cannotOverlap := a.Spec.Singleton || a.hasPeers || a.stopsFirst() || usesCopyNumber(a.Versions[c.Version])
+	cannotOverlap := a.Spec.Singleton || a.hasPeers || a.stopsFirst() || !a.allowsExtraWriter() || c.hasFiles() || usesCopyNumber(a.Versions[c.Version])
 	return cannotOverlap && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
 }
 

@@ -190,7 +190,8 @@ func WhyCopyCannotMoveTo(s *topology.State, obs topology.Observations, key topol
 // and any destination that was requested before.
 func (a *appPlan) placementRequestForMove(c *copyPlan) *placementRequest {
 	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
-	n.home, n.requestedHost, n.moving = nil, "", true
+	n.unbind()
+	n.requestedHost, n.moving = "", true
 	return n
 }
 
@@ -211,6 +212,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 			continue
 		}
 		key, to := g.homes[0].Key(), sc.bestOtherHost(g)
+		if c := g.copyWithMountHome(); c != nil {
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: c.mountHomeReason()})
+			continue
+		}
 		if why := g.apps[0].failedMoveReason(); why != "" && source.Drain != topology.DrainNone {
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: why})
 			continue
@@ -235,6 +240,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 		}
 		for _, c := range a.copies {
 			if c.host != source || view.isTransferring(c) {
+				continue
+			}
+			if c.hasMountHome() {
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: c.mountHomeReason()})
 				continue
 			}
 			if why := a.failedMoveReason(); why != "" && source.Drain != topology.DrainNone {

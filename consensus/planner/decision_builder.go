@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -52,6 +53,7 @@ type placementOp struct {
 	put      *topology.Placement
 	grant    *topology.LeaseGrant // the singleton lease to grant together with the new placement; may be nil
 	remove   topology.CopyKey     // the copy to remove, if put is nil
+	remember bool                 // the removed copy must return to its host
 	move     *topology.Move
 	transfer uint64 // id of the transfer that brought the copy's data to its new host; 0 if none
 }
@@ -95,6 +97,13 @@ func (d *decisionBuilder) removePlacement(a *appPlan, c *copyPlan) {
 	if !c.runEnded {
 		c.host.release(a, c.Placement)
 	}
+	remember := c.mustReturnToItsHost() && d.view.mayUseWriterLevel()
+	if remember {
+		entry := *a.AppEntry // record the host in the view, as topology.Apply will in the state
+		entry.LastHosts = map[int]string{}
+		maps.Copy(entry.LastHosts, a.LastHosts)
+		entry.LastHosts[c.N], a.AppEntry = c.Host, &entry
+	}
 	isDropped := func(x *copyPlan) bool { return x == c }
 	list := a.copyListFor(c.Placement)
 	*list = slices.DeleteFunc(*list, isDropped)
@@ -103,7 +112,7 @@ func (d *decisionBuilder) removePlacement(a *appPlan, c *copyPlan) {
 		entry.StoppedCopies = slices.Delete(slices.Clone(a.StoppedCopies), i, i+1)
 		a.AppEntry = &entry
 	}
-	d.ops = append(d.ops, placementOp{remove: c.Key()})
+	d.ops = append(d.ops, placementOp{remove: c.Key(), remember: remember})
 	a.spreadCache = nil
 }
 
@@ -256,6 +265,9 @@ func (d *decisionBuilder) placeCommand(ops []placementOp) *topology.UpdatePlacem
 			}
 		} else {
 			place.Remove = append(place.Remove, o.remove)
+		}
+		if o.remember {
+			place.Remember = append(place.Remember, o.remove)
 		}
 		if from, ok := d.view.dataLeftBehind(o); ok || o.transfer != 0 {
 			place.Rehomed = append(place.Rehomed, topology.DataRelocation{Copy: o.put.Key(), Transfer: o.transfer})

@@ -107,6 +107,9 @@ func (p *movePlanner) stopUnmovable() {
 			continue
 		}
 		for _, c := range stay[h] {
+			if c.mustReturnToItsHost() && !h.Removing && !p.view.mayUseWriterLevel() {
+				continue // the mesh could not record its host, and would start it elsewhere
+			}
 			if !p.draft.reachedChangeLimit() && !p.draft.blockedByMinReady(c, "waits to leave "+c.Host) {
 				p.draft.removePlacement(c.app, c)
 			}

@@ -13,7 +13,7 @@ const forgetFailedHostsAfter = 10 * time.Minute
 // when restarts do not help and nothing suggests that the copy would fail everywhere.
 func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 	ended := a.Rollout.Outcome == topology.OutcomeDone || a.Rollout.Outcome == topology.OutcomeRolledBack
-	if !ended && !a.isRollingBack() || !c.isBeyondLocalRepair() || a.KeepsData() || a.group != nil || c.Ended != nil || c.obs.GaveUp {
+	if !ended && !a.isRollingBack() || !c.isBeyondLocalRepair() || a.KeepsData() || c.hasMountHome() || a.group != nil || c.Ended != nil || c.obs.GaveUp {
 		return ""
 	}
 	if len(c.failedHosts()) >= topology.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run

@@ -26,6 +26,9 @@ type placementRequest struct {
 	paced           bool           // skip hosts that are busy starting other copies
 	skippedBusyHost bool           // set by choose if it skipped a host that is busy with other starts
 	home            *topology.Home // the host that has the copy's data; nil if no data binds the copy
+	homePath        string         // a mounted path of the home whose files bind the copy; empty if there is none
+	networkPaths    []string       // mounted paths that must be on a network file system, as on the copy's present host
+	carriesFiles    bool           // the host must receive the copy's directory, unless it is the present host
 	group           *appGroup      // the group that the copy runs with; nil if there is none
 	requestedHost   string         // the host to which a user moves the copy; empty if any host will do
 	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
@@ -54,8 +57,9 @@ func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, curr
 		n.home = &h
 	}
 	if i, ok := findCopy(a.copies, key.N); ok {
-		n.requestedHost = a.copies[i].Goal
+		n.requestedHost, n.carriesFiles = a.copies[i].Goal, a.copies[i].carriesFiles()
 	}
+	n.bindToFiles()
 	if n.spec.Run.HostNetwork() {
 		n.ports = slices.Sorted(maps.Keys(n.spec.ListenPorts()))
 	}
@@ -219,6 +223,19 @@ var capacityFilters = []filter{
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.mountRefusal(n) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return h.mountRefusal(n) },
+	}, {
+		check: func(n *placementRequest, h *hostPlan) bool { return n.pathWithOtherFiles(h) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string {
+			return "without the network file system at " + n.pathWithOtherFiles(h)
+		},
+	}, {
+		check: func(n *placementRequest, h *hostPlan) bool {
+			return !n.carriesFiles || h.supportsMeshLevel(topology.WriterLevel) || n.app.copyByNumber(n.key.N).host == h
+		},
+		explain: func(*placementRequest, *hostPlan) string {
+			return "an agent of an earlier release, which cannot receive the copy's files"
+		},
+		has: true,
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.deviceRefusal(n) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return h.deviceRefusal(n) },

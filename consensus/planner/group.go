@@ -82,6 +82,9 @@ func (g *appGroup) findCurrentHost(v *meshView) *hostPlan {
 	if len(g.homes) > 0 {
 		return v.hostStoringData(&g.homes[0].Home)
 	}
+	if c := g.copyWithMountHome(); c != nil {
+		return c.host
+	}
 
 	var hosts []*hostPlan
 	copies := map[*hostPlan]int{}
@@ -92,7 +95,7 @@ func (g *appGroup) findCurrentHost(v *meshView) *hostPlan {
 		copies[c.host] += countIf(c.Leaving == "")
 	}
 	if len(hosts) == 0 {
-		return nil
+		return g.lastHost(v)
 	}
 
 	return slices.MinFunc(hosts, func(x, y *hostPlan) int {
@@ -115,14 +118,6 @@ func (g *appGroup) copies() (list []*copyPlan) {
 	}
 	return list
 }
-
-// AllowsSurgeCopies reports whether the app may have surge copies. An app whose network namespace other apps share may not, because
-// they would stay in the old copy's namespace.
-func (a *appPlan) AllowsSurgeCopies() bool { return !a.ownsNamespace && a.App.AllowsSurgeCopies() }
-
-// BlueGreen reports whether the app is updated blue-green: a full second set of copies tests the new version before it takes
-// over.
-func (a *appPlan) BlueGreen() bool { return !a.ownsNamespace && a.App.BlueGreen() }
 
 // isGroupStopping reports whether the app's group is stopping for a move.
 func (a *appPlan) isGroupStopping() bool { return a.group != nil && a.group.stopping }
@@ -232,7 +227,8 @@ func (a *appPlan) copiesToPlace() []int {
 // group. It drops the constraints that pin the copy to one host, such as the location of its data.
 func (a *appPlan) placementRequestForGroupMove(number int, version string, currentPorts map[string]int) *placementRequest {
 	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
-	n.group, n.home, n.requestedHost, n.moving = nil, nil, "", true
+	n.unbind()
+	n.group, n.requestedHost, n.moving = nil, "", true
 	return n
 }
 
@@ -296,17 +292,22 @@ func (g *appGroup) isPinned() bool {
 
 // mayRestartWithoutData reports whether all members with data may restart without that data when their host is lost.
 func (g *appGroup) mayRestartWithoutData() bool {
-	return !slices.ContainsFunc(g.homes, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
+	return g.copyWithMountHome() == nil &&
+		!slices.ContainsFunc(g.homes, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
 }
 
 // groupStayReason returns why a group cannot leave its host without a user's request, or "" if it can.
 func (sc *scheduler) groupStayReason(g *appGroup) string {
 	alive := g.currentHost != nil && g.currentHost.obs.Alive
-	switch {
+	switch c := g.copyWithMountHome(); {
+	case c != nil:
+		return c.mountHomeReason()
 	case len(g.homes) > 0 && alive:
 		return "the data of its " + g.String() + " is there; ganglion move " + g.homes[0].App + " HOST takes all"
 	case !g.mayRestartWithoutData():
 		return "the data of its " + g.String() + " is there"
+	case alive && g.whyFilesCannotMove() != "":
+		return g.whyFilesCannotMove()
 	}
 	for _, a := range g.apps {
 		if !a.replacesLost && !a.Spec.Singleton && !alive && g.currentHost != nil {

@@ -24,12 +24,20 @@ func (p *groupPlanner) plan() {
 		} else if why := p.moveWithData(g); why != "" {
 			x := g.moves[0]
 			g.stopping = true // keep the other planners off the group until its transfers have ended
-			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why)})
+			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{
+				Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why), Failed: g.movesOnlyFiles() && g.hasFailedTransfer(),
+			})
 		}
 	}
 }
 
-// moveWithoutData moves a group without transferring data: the group has none, or restarts without it.
+// hasFailedTransfer reports whether the target of a moving group cannot fetch the files of a copy.
+func (g *appGroup) hasFailedTransfer() bool {
+	return slices.ContainsFunc(g.moves, func(x topology.AppTransfer) bool { return g.targetHost.obs.Transfers[x.ID].Why != "" })
+}
+
+// moveWithoutData moves a group that has no volumes, or restarts without them. If a copy has files to take along, it only
+// begins their transfer.
 func (p *groupPlanner) moveWithoutData(g *appGroup) {
 	reason, to := p.leaveReason(g)
 	if reason == "" {
@@ -42,7 +50,13 @@ func (p *groupPlanner) moveWithoutData(g *appGroup) {
 		g.waitReason = "finds no other host: " + p.scheduler.whyOtherHostsRefuseGroup(g)
 		return
 	}
-	if g.targetHost = to; p.stopCopies(g, reason) {
+	if why := g.whyFilesCannotMove(); why != "" {
+		g.waitReason = "stays: " + why
+		return
+	}
+	if g.targetHost = to; p.beginFileTransfers(g) {
+		g.stopping = g.hasLeavingCopies()
+	} else if p.stopCopies(g, reason) {
 		p.placeOnTarget(g, reason)
 	}
 }
@@ -58,6 +72,8 @@ func (p *groupPlanner) leaveReason(g *appGroup) (reason string, target *hostPlan
 		return "", nil
 	case g.requestedHost != nil && g.whyDoesNotFitOn(g.requestedHost, false) == "" && (current.obs.Alive || p.isHostLost(g, current)):
 		return "a user moves its group to host " + g.requestedHost.Name, g.requestedHost
+	case g.copyWithMountHome() != nil, len(g.homes) == 0 && len(g.copies()) == 0 && g.lastHost(p.view) != nil:
+		return "", nil
 	case current == nil || !current.obs.Alive:
 		return p.hostLossMoveReason(g), nil
 	case len(g.homes) > 0 || !current.reporting:
@@ -257,15 +273,14 @@ func (p *groupPlanner) placeOnTarget(g *appGroup, reason string) {
 func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 	target := p.view.byName[g.moves[0].To]
 	g.targetHost, g.waitReason = target, "copies its data"
-	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isApartFromGroup() }) ||
-		slices.ContainsFunc(g.moves, func(transfer topology.AppTransfer) bool { return transfer.Final })
+	g.stopping = g.hasLeavingCopies() || slices.ContainsFunc(g.moves, func(transfer topology.AppTransfer) bool { return transfer.Final })
 	if why := p.abortReason(g); why != "" || !target.reporting || target.obs.Suspect {
 		g.waitReason = "waits for host " + target.Name
 		return why
 	}
 
 	// Keep the apps running until the initial sync of all their data has finished.
-	if !p.beginMissingTransfers(g) {
+	if !p.beginMissingTransfers(g) || !g.representativeTransfer().Empty && p.beginFileTransfers(g) {
 		return ""
 	}
 	for _, transfer := range g.moves {
@@ -277,6 +292,9 @@ func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 	}
 
 	reason := g.moveReason()
+	if g.movesOnlyFiles() {
+		reason = p.fileMoveReason(g)
+	}
 	if g.currentHost != nil && !g.currentHost.reporting && !p.isHostLost(g, g.currentHost) || !p.stopCopies(g, reason) {
 		return ""
 	}
@@ -297,10 +315,18 @@ func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 	return ""
 }
 
+// hasLeavingCopies reports whether the group has begun to stop for a move.
+func (g *appGroup) hasLeavingCopies() bool {
+	return slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isApartFromGroup() })
+}
+
 // representativeTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
-// there is one, or else the first transfer.
+// there is one, or else the first transfer of volumes, or else the first transfer.
 func (g *appGroup) representativeTransfer() topology.AppTransfer {
-	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.RestoresSavedData))]
+	if i := slices.IndexFunc(g.moves, topology.AppTransfer.RestoresSavedData); i >= 0 {
+		return g.moves[i]
+	}
+	return g.moves[max(0, slices.IndexFunc(g.moves, func(x topology.AppTransfer) bool { return !x.Files }))]
 }
 
 func (g *appGroup) moveReason() string {
@@ -318,6 +344,9 @@ func (p *groupPlanner) abortReason(g *appGroup) string {
 	to := g.targetHost
 	if p.isHostLost(g, to) {
 		return "host " + to.Name + " is lost"
+	}
+	if g.movesOnlyFiles() && p.fileMoveReason(g) == "" {
+		return "its move has changed"
 	}
 
 	for _, transfer := range g.moves {
@@ -337,7 +366,7 @@ func (p *groupPlanner) abortReason(g *appGroup) string {
 		case !transfer.RestoresSavedData() && !progress.Done && g.member(transfer.App).lacksData(transfer.N):
 			return "the data of " + transfer.Key().String() + " is missing on " + transfer.From
 		case progress.Why != "" && !progress.Done && to.reporting &&
-			(transfer.RestoresSavedData() && !transfer.Source.Auto || transfer.Final && from != nil && from.reporting):
+			(transfer.RestoresSavedData() && !transfer.Source.Auto || (transfer.Final || transfer.Files) && from != nil && from.reporting):
 			return transfer.Key().String() + ": " + progress.Why
 		}
 	}

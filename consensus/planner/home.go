@@ -59,7 +59,7 @@ func (r *placementRequest) homeAllows(h *hostPlan) bool {
 // unpinIfDataHostLost lets a copy start on any host without its data, if the host with the data is lost and the app's volumes
 // allow an empty start.
 func (sc *scheduler) unpinIfDataHostLost(n *placementRequest) {
-	if n.home == nil || n.group != nil || !n.app.MayStartWithoutData(*n.home) {
+	if n.home == nil || n.homePath != "" || n.group != nil || !n.app.MayStartWithoutData(*n.home) {
 		return
 	}
 	h := sc.view.hostStoringData(n.home)
@@ -71,6 +71,9 @@ func (sc *scheduler) unpinIfDataHostLost(n *placementRequest) {
 // dataWaitReason returns why a copy waits for the host that has its data.
 func (sc *scheduler) dataWaitReason(n *placementRequest) string {
 	h, host := sc.view.hostStoringData(n.home), sc.view.describeDataHost(n.app, *n.home)
+	if n.homePath != "" && !n.app.KeepsData() {
+		host = n.home.Host + ", which has its files in " + n.homePath
+	}
 	switch {
 	case h == nil && n.home.DataIsInOtherMesh():
 		return fmt.Sprintf("waits for %s and is of the former mesh%s", host, sc.dataLossRemedies(n.app, *n.home))
@@ -108,10 +111,18 @@ func (p *transferPlanner) plan(a *appPlan) {
 		return
 	}
 	for _, c := range a.copies {
-		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.RestoresSavedData() && !x.Unplaced && !c.changed && !p.draft.reachedChangeLimit() {
-			if why := p.advanceTransfer(a, c, x); why != "" {
-				p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why)})
-			}
+		x, ok := p.view.state.Transfer(c.Key())
+		if !ok || x.RestoresSavedData() || x.Unplaced || c.changed || p.draft.reachedChangeLimit() {
+			continue
+		}
+		why, failed := "", false
+		if x.Files {
+			why, failed = p.advanceFileTransfer(a, c, x)
+		} else {
+			why = p.advanceTransfer(a, c, x)
+		}
+		if why != "" {
+			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why), Failed: failed})
 		}
 	}
 }
@@ -136,7 +147,8 @@ func (p *transferPlanner) advanceTransfer(a *appPlan, c *copyPlan, transfer topo
 	}
 
 	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
-	n.home, n.moving, n.avoidHosts = nil, true, nil
+	n.unbind()
+	n.moving = true
 	if why := target.refusal(n); why != "" {
 		return "host " + transfer.To + " is ruled out: " + why
 	}

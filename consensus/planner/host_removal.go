@@ -21,6 +21,13 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 	sc, source := &scheduler{view, newMassFailureGate(view)}, view.byName[host]
 	moves, stay := sc.evacuate(source, true) // accept a risk to app quorums: too few hosts may be left, and an alert reports it
 	for _, a := range view.apps {
+		for _, c := range a.copies {
+			if c.host == source && !a.KeepsData() && (c.hasMountHome() || c.carriesFiles() && (a.group == nil || len(a.group.homes) == 0)) {
+				if why := sc.noOtherHostReason(a, c); why != "" {
+					plan.Stay = append(plan.Stay, topology.Unplaced{Copy: c.Key(), Reason: why})
+				}
+			}
+		}
 		for _, h := range a.Homes {
 			key := a.copyKey(h)
 			if why := view.whyMirrorBlocksRemoval(source, a, h); why != "" {

@@ -113,7 +113,7 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 		if a.holdsLease(c.host) && c.host.reporting && c.Leaving == "" {
 			return noLeaseAction
 		}
-		if !c.host.obs.Alive && a.KeepsData() && !a.Spec.BeginsEmpty() && !p.view.isTransferring(c) {
+		if !c.host.obs.Alive && c.waitsForItsHost() && !p.view.isTransferring(c) {
 			return "waits for " + p.view.describeDataHostOf(c) // the copy cannot move even after the lease ends, so name the data as the reason
 		}
 		why := leaseWaitReason(a)
@@ -179,13 +179,16 @@ func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
 	} else if !c.mustLeaveForAntiAffinity() {
 		n.mayStayOn = c.host
 	}
+	if c.carriesFiles() && (c.Leaving == "" || !c.host.reporting || c.whyFilesCannotMove() != "") {
+		n.home = homeOn(c.host, c.N) // only a planned move takes the files along
+	}
 
 	c.host.release(a, c.Placement)
 	target := p.scheduler.choose(n)
 	c.host.reserve(a, c.Placement)
 	switch {
 	case target != nil:
-		p.draft.updatePlacement(a, c, n.buildPlacement(target, c.Version), leaseMoveReason(a, c))
+		p.draft.moveTo(c, n.buildPlacement(target, c.Version), leaseMoveReason(a, c))
 	case c.Leaving != "" && c.host.reporting && c.host.obs.Boot != "":
 		p.moves.restartOnOldHost(a, c, n)
 	default:

@@ -44,7 +44,7 @@ func (v *meshView) unreachableHostReason(c *copyPlan) string {
 		return "gossip does not reach host " + h.Name + ", but it reports to the leader, and so is not lost"
 	case a.Spec.PerHost || a.Stopped:
 		return why
-	case a.KeepsData() && !a.Spec.BeginsEmpty():
+	case c.waitsForItsHost():
 		return why + "; the copy waits for " + v.describeDataHostOf(c)
 	case a.group != nil && !a.group.mayRestartWithoutData():
 		return why + "; the copy waits for " + h.Name + ", which has the data of its " + a.group.String()
@@ -79,7 +79,7 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 	}
 
 	for _, c := range a.copies {
-		if c.host.obs.Alive || c.isStoppedByUser() {
+		if x, _ := a.view.state.Transfer(c.Key()); c.host.obs.Alive || c.isStoppedByUser() || x.Files {
 			continue
 		}
 		if !a.isHostLost(c.host) {
@@ -87,7 +87,7 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 			continue
 		}
 
-		if a.KeepsData() && !a.Spec.BeginsEmpty() {
+		if c.waitsForItsHost() {
 			p.draft.recordUnplaced(c.Key(), p.scheduler.dataWaitReason(a.placementRequestFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}

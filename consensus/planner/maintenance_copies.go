@@ -52,7 +52,7 @@ func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 		}
 	}
 
-	free := a.allowsReplacements() || a.hasPeers && a.isStableStatelessUngrouped()
+	free := a.isStableStatelessUngrouped() && (a.hasPeers || !a.stopsFirst() && !a.Spec.RunsOnce()) && !a.hasMountHomes()
 	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free ||
 		a.want < 2 && !a.usesStartFirstMoves() || slices.Contains(a.excludedHosts(), h.Name) {
 		return

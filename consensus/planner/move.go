@@ -37,6 +37,10 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 		if c.host.drainsForReboot && (c.stayReason != "" || c.isStoppedByUser()) {
 			continue
 		}
+		if why := c.whyFilesCannotMove(); why != "" {
+			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+why)
+			continue
+		}
 		if c.isStoppedByUser() {
 			p.moveStoppedCopy(a, c, c.Version, reason)
 			continue
@@ -50,6 +54,10 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 
 		if why := a.failedMoveReason(); why != "" && c.host.Drain != topology.DrainNone && c.Goal == "" && !p.view.isTransferring(c) {
 			c.stayReason = why
+			continue
+		}
+
+		if p.copyFilesAhead(a, c, excludedHosts) {
 			continue
 		}
 
@@ -105,7 +113,7 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, excludedHosts ...string) bool {
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	n.moving, n.avoidHosts = true, excludedHosts
-	if p.scheduler.choose(n) == nil {
+	if p.scheduler.choose(n) == nil || c.whyFilesCannotMove() != "" {
 		return false
 	}
 	next := c.Placement
@@ -116,12 +124,12 @@ func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version strin
 
 // moveStoppedCopy moves a copy that a user has stopped.
 func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason string) {
-	if a.Spec.PerHost || !c.isConfirmedStopped() {
+	if x, _ := p.view.state.Transfer(c.Key()); a.Spec.PerHost || !c.isConfirmedStopped() || x.Files || c.whyFilesCannotMove() != "" {
 		return
 	}
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	if target := p.scheduler.choose(n); target != nil {
-		p.draft.updatePlacement(a, c, n.buildPlacement(target, version), reason)
+		p.draft.moveTo(c, n.buildPlacement(target, version), reason)
 	} else {
 		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(n))
 	}
@@ -157,13 +165,16 @@ func (p *movePlanner) finishMoves(a *appPlan) {
 
 // placeOnNewHost places a copy that has left its host on another.
 func (p *movePlanner) placeOnNewHost(a *appPlan, c *copyPlan, version string) bool {
+	if c.whyFilesCannotMove() != "" {
+		return false
+	}
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	if version == c.Version {
 		n.avoidHosts = c.Tried
 	}
 	target := p.scheduler.choose(n)
 	if target != nil {
-		p.draft.updatePlacement(a, c, n.buildPlacement(target, version), c.Leaving)
+		p.draft.moveTo(c, n.buildPlacement(target, version), c.Leaving)
 	}
 	return target != nil
 }

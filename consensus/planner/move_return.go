@@ -55,7 +55,7 @@ func (v *meshView) leavesItsDataBehind(c *copyPlan) bool {
 	if transfer, ok := v.transferThatMoves(c); ok {
 		return transfer.Empty || transfer.RestoresSavedData()
 	}
-	return c.app.KeepsData()
+	return c.app.KeepsData() || c.LeavesFiles
 }
 
 // hostToReturnTo returns the host to which a copy returns if it fails now, or nil.
@@ -135,7 +135,7 @@ func (v *meshView) mayGetCopiesBack(h *hostPlan) bool {
 // failedMoveReason returns why a drain stops no more copies of an app, or "". Each further try would take the app down again.
 func (a *appPlan) failedMoveReason() string {
 	if u := a.lastFailedMove(); u != nil {
-		return "its start on another host has failed (" + u.Why + "); fix that, then undrain and drain again"
+		return "its move to another host has failed (" + u.Why + "); fix that, then undrain and drain again"
 	}
 	return ""
 }

@@ -47,7 +47,7 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 func (a *appPlan) scaleDownOrder() []*copyPlan {
 	order := slices.Clone(a.copies)
 	// Always remove the highest indexes. Choosing by health would let a brief outage decide whose data is dropped.
-	if a.hasPeers || a.KeepsData() && !a.Spec.BeginsEmpty() {
+	if a.hasPeers || a.KeepsData() && !a.Spec.BeginsEmpty() || a.hasMountHomes() {
 		return order
 	}
 
@@ -236,8 +236,13 @@ func (a *appPlan) missingCopyNumbers() (numbers []int) {
 			numbers = append(numbers, n)
 		}
 	}
+	for _, n := range a.lastHostNumbers() {
+		if len(numbers) < missing && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) {
+			numbers = append(numbers, n)
+		}
+	}
 	for n := 0; len(numbers) < missing && n < intent.MaxCopies; n++ {
-		if !a.hasCopyNumber(n) && !a.hasDataForCopy(n) {
+		if !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && a.LastHosts[n] == "" {
 			numbers = append(numbers, n)
 		}
 	}

@@ -118,6 +118,9 @@ func (v *meshView) holderYetToReport(home topology.Home) string {
 
 // failoverRefusal returns why on_loss must not fail over to the newest mirror of a copy or its group, or "".
 func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
+	if c := a.copyByNumber(h.N); c != nil && c.mountHomeReason() != "" {
+		return c.mountHomeReason()
+	}
 	for _, h := range a.dataMirroredTogether(h) {
 		a := v.app(h.App)
 		m, _ := a.Spec.Mirror()

@@ -80,9 +80,10 @@ func (a *appPlan) replacedCopy(c *copyPlan) *copyPlan {
 
 // allowsReplacements reports whether a copy of the app may move by starting its successor before it stops. The app must be
 // stateless and free to change hosts, with no rollout under way. Clustered apps, apps that run once and apps with a
-// stop-first update order are excluded.
+// stop-first update order are excluded, and so are those with files that the successor would lack.
 func (a *appPlan) allowsReplacements() bool {
-	return a.isStableStatelessUngrouped() && !a.hasPeers && !a.Spec.RunsOnce() && a.Spec.Update.Order != intent.OrderStopFirst
+	return a.isStableStatelessUngrouped() && !a.hasPeers && !a.Spec.RunsOnce() && !a.stopsFirst() &&
+		a.allowsExtraWriter() && !a.hasFiles() && !a.hasMountHomes()
 }
 
 // isStableStatelessUngrouped reports whether a replicated app without volumes or a group runs as declared, with no
@@ -164,8 +165,7 @@ func (p *replacementPlanner) startReplacement(a *appPlan, n *placementRequest, t
 // numbers from rising with every move.
 func (p *replacementPlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 	for n := range intent.MaxCopies {
-		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped &&
-			!a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if a.isNumberFreeForSurge(n) {
 			return n, true
 		}
 	}

@@ -40,7 +40,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		}
 
 		st := &list[len(list)-1]
-		st.Set, st.ServiceName, st.Created = a.Set, a.Spec.Service, a.Created
+		st.Set, st.ServiceName, st.Created, st.NewMountHome = a.Set, a.Spec.Service, a.Created, a.newMountHome()
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
 			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
 			if list := reasons[st.App]; len(list) > 0 {
@@ -116,7 +116,7 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failove
 			ID: key.String(), Version: a.Version, State: topology.CopyPending,
 			Ports: map[string]int{}, Why: cmp.Or(why[key.N], cmp.Or(failoverBlockedReason, "waiting to be placed")), NoPlace: a.unplaceableWhy,
 		}
-		if a.unplaceable > 0 && a.KeepsData() || slices.Contains(stranded, key) {
+		if a.unplaceable > 0 && a.hasHomes() || slices.Contains(stranded, key) {
 			cs.NoPlace = sb.scheduler.unplacedReason(a, key.N)
 		}
 		if cs.NoPlace != "" {
@@ -216,6 +216,8 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		cs.Why = cmp.Or(cs.Why, v.unreachableHostReason(c))
 	case !c.host.reporting:
 		cs.Why = cmp.Or(cs.Why, "host "+c.Host+" has not reported lately")
+	case v.describeFileTransfer(c) != "":
+		cs.Why = cmp.Or(cs.Why, v.describeFileTransfer(c))
 	case c.Leaving != "":
 		cs.Why = cmp.Or(cs.Why, "moves away: "+c.Leaving)
 	case c.isStoppedByUser() && !c.reported:

@@ -29,6 +29,9 @@ func (p *surgePlanner) removeObsoleteCopies(a *appPlan) {
 		if p.draft.reachedChangeLimit() {
 			return
 		}
+		if c.hasFiles() && !a.halted && a.isTestingNewVersion() && a.Spec.Update.Order != intent.OrderStartFirst {
+			p.switchToInPlace(a, c.host) // the new version writes data, although the old one did not
+		}
 		if p.cannotStay(a, c) || !a.halted && isSurgeObsolete(a, c) {
 			p.draft.removePlacement(a, c)
 		}
@@ -162,6 +165,9 @@ func (p *surgePlanner) addCopiesUpTo(a *appPlan, targetCount int, needAll bool) 
 			return
 		}
 		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		if i := slices.IndexFunc(a.copies, (*copyPlan).isOutdated); i >= 0 { // it stands in for that copy, and needs the same files
+			need.bindToMounts(a.Versions[a.copies[i].Version], a.copies[i].host)
+		}
 		h := p.scheduler.choose(need)
 		if h == nil {
 			a.noSurgeCapacity = true
@@ -194,12 +200,19 @@ func (p *surgePlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 		n = max(n, a.want, countIf(a.KeepsData())) // an app with data reserves number 0 for the copy that owns the shared volumes
 	}
 	for ; n < intent.MaxCopies; n++ {
-		_, stopped := slices.BinarySearch(a.StoppedCopies, n)
-		if !stopped && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if a.isNumberFreeForSurge(n) {
 			return n, true
 		}
 	}
 	return 0, false
+}
+
+// isNumberFreeForSurge reports whether a copy number has no placement, no process and no files.
+func (a *appPlan) isNumberFreeForSurge(n int) bool {
+	key := topology.CopyKey{App: a.Spec.Name, N: n}
+	_, stopped := slices.BinarySearch(a.StoppedCopies, n)
+	return !stopped && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && a.LastHosts[n] == "" &&
+		len(a.view.orphans[key]) == 0 && !a.view.isDirectoryInUse(key)
 }
 
 // greenSetSize returns how many copies the second set of a blue-green update must have.
@@ -247,7 +260,7 @@ func (p *surgePlanner) addPerHostGreenCopies(a *appPlan) {
 
 // promotableSurgeIndex returns the index of a surge copy that can become a regular copy, or -1.
 func (a *appPlan) promotableSurgeIndex() int {
-	if a.halted || a.BlueGreen() || a.KeepsData() || a.hasPeers {
+	if a.halted || a.BlueGreen() || a.KeepsData() || len(a.LastHosts) > 0 || a.hasPeers {
 		return -1
 	}
 	return slices.IndexFunc(a.surge, func(c *copyPlan) bool { return c.ready && c.host.Drain == topology.DrainNone })

@@ -56,7 +56,7 @@ func (sc *scheduler) noHostCanRunReason(a *appPlan, c *copyPlan) string {
 	// constraints: the copy's home or a requested destination.
 	version := c.versionAfterMove()
 	why, known := a.noHostReasons[version]
-	if !known || a.KeepsData() || c.Goal != "" {
+	if !known || a.hasHomes() || c.Goal != "" {
 		why = sc.noOtherHostReason(a, c)
 		if a.noHostReasons == nil {
 			a.noHostReasons = map[string]string{}
@@ -84,6 +84,10 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 		return sc.groupStayReason(a.group)
 	case !a.replacesLost && !a.Spec.Singleton && !c.host.obs.Alive:
 		return "its app says disconnect = keep, so it waits for its host"
+	case c.hasMountHome():
+		return c.mountHomeReason()
+	case c.host.obs.Alive && c.whyFilesCannotMove() != "":
+		return c.whyFilesCannotMove()
 	}
 
 	n := a.placementRequestFor(c.Key(), c.versionAfterMove(), c.Ports)
@@ -182,7 +186,7 @@ func (sc *scheduler) countUnplaceable(a *appPlan) {
 	for _, n := range a.missingCopyNumbers() {
 		why := sc.unplacedReason(a, n)
 		switch {
-		case a.KeepsData(): // each copy may have its data on a different host
+		case a.hasHomes(): // each copy may have its data on a different host
 			if why != "" {
 				a.unplaceable, a.unplaceableWhy = a.unplaceable+1, why
 			}

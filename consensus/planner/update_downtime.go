@@ -16,7 +16,7 @@ func UpdateDowntimeWarnings(s *topology.State, decls intent.Intents) (warnings [
 		app, exists := s.App(spec.Name)
 		exposed := len(spec.Routes) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(spec.Ports)), func(p intent.Port) bool { return p.Publish != "" })
 		if !exists || !exposed || app.Stopped || spec.Copies() != 1 || spec.Singleton ||
-			spec.Update.Order != "" || !spec.KeepsData() || s.VersionOf(spec) == app.Version {
+			spec.Update.Order != "" || !hasWritableVolume(spec) && !spec.KeepsData() || s.VersionOf(spec) == app.Version {
 			continue
 		}
 		warnings = append(warnings, spec.Name+" does not answer during this update, because its only copy has volumes and stops first; "+

@@ -69,6 +69,7 @@ type hostPlan struct {
 // appPlan is an app with its copies.
 type appPlan struct {
 	*topology.AppEntry
+	view               *meshView
 	copies             []*copyPlan // the app's copies, excluding surge copies, sorted by number
 	surge              []*copyPlan // surge copies other than replacements, by number
 	replacements       []*copyPlan // surge copies that will take over from moving copies, sorted by number
@@ -231,7 +232,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 
 func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 	a := &appPlan{
-		AppEntry: e, halted: e.Rollout.Outcome == topology.OutcomeHeld, want: e.Spec.Copies(),
+		AppEntry: e, view: v, halted: e.Rollout.Outcome == topology.OutcomeHeld, want: e.Spec.Copies(),
 		parallel:     max(1, e.Spec.Update.Parallel),
 		healthyFor:   e.Spec.Update.HealthyFor.Std(),
 		deadline:     durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
@@ -266,7 +267,8 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], stopPermitted: v.obs.Taken[placement.Key()]}
 		returns := c.Departure != nil && c.Departure.Host == c.Goal
 		if goal := v.byName[c.Goal]; goal == nil || !returns && (goal.Drain != topology.DrainNone || a.FailedToStartOn(c.Goal)) {
-			c.Goal = "" // ignore a requested destination that was removed or is being drained, or at which the start has failed
+			// Ignore a requested destination that was removed or is being drained, or at which the start has failed.
+			c.Goal, c.LeavesFiles = "", false
 		}
 		if c.runEnded = a.IsFinishedJobRun(c.Placement); !c.runEnded {
 			c.host.reserve(a, c.Placement)

@@ -192,6 +192,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 			Rollout:  Rollout{Version: version, Started: ed.tx.index},
 			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()}},
 		}
+		ed.tx.markMountHomeKnown(&created)
 		created.Signed = ed.state.keyring.updatedSignersByVersion(created, version)
 		ed.tx.setApp(created)
 		return
@@ -219,6 +220,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	}
 
 	next.resetJobAfterApply(e.App)
+	ed.tx.markMountHomeKnown(&next)
 	ed.homes.updateAfterSpecChange(&next, e.App)
 	ed.tx.setApp(next)
 	if next.IsJob() || e.IsJob() {

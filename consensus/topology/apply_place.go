@@ -29,6 +29,9 @@ func (ed *placementEditor) place(c UpdatePlacements) *Rejected {
 		}
 		p, _ := ed.state.copies.Get(copyKey(key))
 		ed.tx.unplace(key)
+		if slices.Contains(c.Remember, key) {
+			ed.tx.setLastHost(key, p.Host)
+		}
 		if !ed.returnsAfterDrain(*p) {
 			ed.clearStoppedMark(key)
 		}
@@ -69,7 +72,12 @@ func (ed *placementEditor) place(c UpdatePlacements) *Rejected {
 		if r := ed.homes.checkPlacement(p, rehomed); r != nil {
 			return r
 		}
+		var r *Rejected
+		if p.FilesFrom, r = ed.state.filesFrom(p, rehomed); r != nil {
+			return r
+		}
 		ed.tx.putPlacement(p)
+		ed.tx.setLastHost(p.Key(), "")
 		ed.homes.recordDataHost(p, rehomed)
 	}
 

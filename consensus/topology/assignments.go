@@ -27,6 +27,9 @@ type Assignment struct {
 	// Smoke, if not 0, identifies a run of the smoke checks of Spec. The host runs them against this copy once for each
 	// new value, and reports the outcome.
 	Smoke uint64 `json:"smoke,omitempty"`
+	// Surge is set for a copy beyond the count. Its directory is set aside when its placement ends. It is always false
+	// below WriterLevel.
+	Surge bool `json:"surge,omitempty"`
 	// Standby is set if the host must not start this copy. The assignment then only provides the environment for a one-off
 	// command.
 	Standby bool `json:"standby,omitempty"`
@@ -113,6 +116,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		app, _ := s.apps.Get([]byte(p.App))
 		assignment := app.assignmentFor(*p)
 		assignment.Borrowed, assignment.MayMigrate = s.volumesOwnedByOtherCopies(assignment), s.level >= LineageLevel && app.MayRunDataMigration(*p)
+		assignment.Surge = p.Surge && s.level >= WriterLevel
 		out.Assignments = append(out.Assignments, assignment)
 	}
 
@@ -266,7 +270,7 @@ func (h hostAssignmentBuilder) hasApp(app string) bool {
 // assignmentFor returns a placement as its host receives it, without the fields that only the leader uses.
 func (a App) assignmentFor(p Placement) Assignment {
 	p.Surge, p.Relief, p.Tried, p.Evicted, p.EvictedChain, p.EvictedBy, p.Goal = false, nil, nil, "", "", "", ""
-	p.Departure = nil
+	p.Departure, p.LeavesFiles = nil, false
 	assignment := Assignment{Placement: p, Spec: a.specForHost(p.Version), Created: a.Created}
 	if h, ok := a.DataLocation(p.N); ok {
 		assignment.Data, assignment.Checkpoint, assignment.Lineage, assignment.Began = h.Data, h.Checkpoint, h.Lineage, h.Began

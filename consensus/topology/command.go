@@ -245,6 +245,8 @@ type UpdatePlacements struct {
 	Repaid []uint64 `json:"repaid,omitempty"`
 	// Rehomed lists the copies in Put that start on a host other than the one that had their data.
 	Rehomed []DataRelocation `json:"rehomed,omitempty"`
+	// Remember lists the copies in Remove whose hosts are recorded in App.LastHosts.
+	Remember []CopyKey `json:"remember,omitempty"`
 	// Moves gives the reasons for the changes of host in Put. It is used only in events.
 	Moves []Move `json:"moves,omitempty"`
 }

@@ -6,6 +6,8 @@ import "slices"
 // restore, or a rollback. The warnings disappear until such an incident happens again.
 type DismissAppWarnings struct {
 	App string `json:"app"`
+	// MountHome also ends the notice that a writable mount gives the app's copies a home.
+	MountHome bool `json:"mount_home,omitempty"`
 }
 
 func (ed *rolloutEditor) dismissNotices(c DismissAppWarnings) *Rejected {
@@ -20,7 +22,9 @@ func (ed *rolloutEditor) dismissNotices(c DismissAppWarnings) *Rejected {
 	for i := range next.Homes {
 		next.Homes[i].DismissedLoss, next.Homes[i].RestoreFailed = next.Homes[i].LossAt, false
 	}
-	if next.Rollout != e.Rollout || slices.ContainsFunc(e.Homes, func(h Home) bool { return h.DismissedLoss != h.LossAt || h.RestoreFailed }) {
+	next.MountHomeKnown = next.MountHomeKnown || c.MountHome
+	if next.Rollout != e.Rollout || next.MountHomeKnown != e.MountHomeKnown ||
+		slices.ContainsFunc(e.Homes, func(h Home) bool { return h.DismissedLoss != h.LossAt || h.RestoreFailed }) {
 		ed.tx.setApp(next)
 	}
 	return nil

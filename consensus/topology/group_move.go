@@ -118,8 +118,8 @@ func (ed *transferEditor) moveStatelessGroup(g *ColocationGroup, to Host, c Move
 		} else if to.Drain != DrainNone && c.Failed == "" {
 			return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, to.Name)
 		}
-		if p.Goal != goal {
-			p.Goal = goal
+		if leaves := c.LeavesFiles && goal != ""; p.Goal != goal || p.LeavesFiles != leaves {
+			p.Goal, p.LeavesFiles = goal, leaves
 			ed.tx.storeWithoutNotifyingHost(p)
 		}
 	}
@@ -188,6 +188,9 @@ func (ed *homeEditor) relocateDataOfIdleCopies(relocations []DataRelocation) *Re
 func (s *State) isMoveValid(transfer AppTransfer) bool {
 	app, _ := s.App(transfer.App)
 	p, placed := s.Placement(transfer.Key())
+	if transfer.Files {
+		return !app.KeepsData() && !app.Spec.PerHost && !app.IsJob() && placed && !p.Surge && p.Host == transfer.From
+	}
 	if h, ok := app.DataLocation(transfer.N); s.groups[transfer.App] != nil || transfer.Unplaced {
 		return ok && h.Host == transfer.From && h.Data.ID < transfer.ID && !(transfer.Unplaced && placed)
 	}

@@ -76,8 +76,19 @@ type HostPath struct {
 	Agents      bool `json:"agents,omitempty"`
 	AboveAgents bool `json:"above_agents,omitempty"`
 	// Empty reports whether the path is a directory without files.
-	Empty bool `json:"empty,omitempty"`
+	Empty   bool    `json:"empty,omitempty"`
+	Storage Storage `json:"storage,omitempty"`
 }
+
+// Storage says where the writes to a path of a host end up.
+type Storage string
+
+// The kinds of storage.
+const (
+	StorageLocal   Storage = ""        // files that only this host has
+	StorageNetwork Storage = "network" // files on a network file system
+	StorageNone    Storage = "none"    // no files: a socket, a pipe, a device or an interface of the kernel
+)
 
 // HostPathsObs is a host's report on the file system paths that apps want to mount: which are allowed, and which exist.
 type HostPathsObs struct {

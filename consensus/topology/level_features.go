@@ -366,6 +366,13 @@ var features = []Feature{
 		Level: WriterLevel, Name: "restart.limit = 0 without a job", Fields: []string{"topology.PutIntents.RunsOnce", "topology.Placement.Ended"},
 		usedBy: intent.App.RunsOnce,
 	},
+	{Level: WriterLevel, Name: "a move with the files of $STATE_DIR", Fields: []string{
+		"topology.MoveCopy.Files", "topology.Transfer.Files", "topology.AdvanceTransfer.Failed", "topology.Placement.FilesFrom",
+	}},
+	{Level: WriterLevel, Name: "move --empty of an app without volumes", Fields: []string{"topology.MoveCopy.LeavesFiles", "topology.Placement.LeavesFiles"}},
+	{Level: WriterLevel, Name: "the home of a copy with a writable mount", Fields: []string{
+		"topology.UpdatePlacements.Remember", "topology.App.LastHosts", "topology.DismissAppWarnings.MountHome", "topology.App.MountHomeKnown",
+	}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

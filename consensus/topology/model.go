@@ -90,6 +90,10 @@ type App struct {
 
 	// Homes records which host has the data of each copy, sorted by copy number. Only apps with volumes have homes.
 	Homes []Home `json:"homes,omitempty"`
+	// LastHosts has the host of each copy that has lost its placement, and has left files there outside of volumes.
+	LastHosts map[int]string `json:"last_hosts,omitempty"`
+	// MountHomeKnown is set once a user has declared or dismissed the app in a mesh in which a writable mount gives a home.
+	MountHomeKnown bool `json:"mount_home_known,omitempty"`
 	// Proofs holds the results of proofs, sorted by copy number. They stay when a copy moves to another
 	// host.
 	Proofs []Proof `json:"proofs,omitempty"`
@@ -117,8 +121,8 @@ type Placement struct {
 	// Leaving says why the copy must go to another host. The copy is placed on the new host only after the old host has
 	// reported it gone, so that a move never creates an extra copy.
 	Leaving string `json:"leaving,omitempty"`
-	// Surge marks a copy beyond the count, which exists while a rollout needs it. Assignments
-	// omit the mark.
+	// Surge marks a copy beyond the count, which exists while a rollout needs it. Hosts read
+	// Assignment.Surge instead.
 	Surge bool `json:"surge,omitempty"`
 	// Relief is set on a temporary extra copy that was started to replace another one. It says which copy that is.
 	Relief *Relief `json:"relief,omitempty"`
@@ -134,6 +138,10 @@ type Placement struct {
 	// Goal is the host to which a user moves a copy without volumes. The copy leaves as in a
 	// drain.
 	Goal string `json:"goal,omitempty"`
+	// LeavesFiles is set with Goal if the user gives up the files that the copy has outside of volumes.
+	LeavesFiles bool `json:"leaves_files,omitempty"`
+	// FilesFrom is the id of the transfer that has brought the directory of a copy without volumes to this host, or 0.
+	FilesFrom uint64 `json:"files_from,omitempty"`
 	// Departure is set while a move or a drain stops a ready copy, and stays on its new host.
 	Departure *Departure `json:"departure,omitempty"`
 	// Ended is set if the copy is never restarted and has had its run. Its host does not start it.

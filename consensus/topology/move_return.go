@@ -59,7 +59,7 @@ func (t *txn) endMovesTo(app, host string) {
 		}
 	}
 	for _, p := range moving {
-		p.Goal = ""
+		p.Goal, p.LeavesFiles = "", false
 		t.storeWithoutNotifyingHost(p)
 	}
 }

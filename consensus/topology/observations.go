@@ -96,6 +96,8 @@ type HostObs struct {
 	// Undeclared lists the apps that have data outside of volumes on this host. It is set only while the host is
 	// cordoned.
 	Undeclared []string `json:"-"`
+	// Files lists the copies that have files in their directory on this host, also those that are no longer placed there.
+	Files map[CopyKey]bool `json:"-"`
 	// Misses lists the hosts that this host cannot connect to.
 	Misses []MissedHost `json:"-"`
 	// LevelsBehind says how much older the host's agent is than this binary, counted in mesh levels. It is 0 if the agent

@@ -43,8 +43,7 @@ type Preview struct {
 	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
-	// Left warns of large amounts of data that would be left behind. An app without volumes does not take its files along
-	// when a copy moves.
+	// Left warns of large amounts of data that would be left behind or dropped.
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. The apply then needs the user's consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
@@ -164,6 +163,9 @@ type AppData struct {
 	// intent.App.Files.
 	File string `json:"file,omitempty"`
 }
+
+// MovesWithCopy reports whether a planned move takes the data along. Only the files outside of an image's volumes stay behind.
+func (d AppData) MovesWithCopy() bool { return d.Scratch == "" }
 
 // Rest describes the state in which a simulated mesh settles, compared with the current state.
 type Rest struct {

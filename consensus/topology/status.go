@@ -102,7 +102,9 @@ type AppStatus struct {
 	FailedRuns int `json:"failed_runs,omitempty"`
 
 	Data []CopyData `json:"data,omitempty"` // the state of each copy's data, if the app has volumes
-	// Undeclared lists large data outside of volumes, which a move leaves behind.
+	// NewMountHome is a mounted path of the host that gives a copy a home, in an app that was declared before mounts did that.
+	NewMountHome string `json:"new_mount_home,omitempty"`
+	// Undeclared lists large data outside of volumes, which nothing protects.
 	Undeclared []AppData `json:"undeclared,omitempty"`
 
 	// Stale is set if no leader gave this status. It may lack changes and copies.
@@ -336,7 +338,7 @@ func CopyOfProblem(app, line string) (key CopyKey, ok bool) {
 }
 
 // MuchData is the size of STATE_DIR, in bytes, at which an app without volumes gets a warning
-// that a move leaves the data behind.
+// that the data ends with its host.
 const MuchData = 1_000_000
 
 // CopyData describes the data of a copy with volumes.

@@ -19,6 +19,8 @@ type Transfer struct {
 	Paced bool `json:"paced,omitempty"`
 	// Unplaced is set if the copy has no placement, so that only its data moves. Placing the copy ends the transfer.
 	Unplaced bool `json:"unplaced,omitempty"`
+	// Files is set if the copy has no volumes, and takes its directory along on a move that the leader plans.
+	Files bool `json:"files,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
@@ -83,6 +85,10 @@ type MoveCopy struct {
 	// Failed is set if the leader sends the copy back to the host of its Departure, even a drained one. It says why the start
 	// on the new host has failed.
 	Failed string `json:"failed,omitempty"`
+	// Files begins a transfer with Transfer.Files. Only the leader sets it.
+	Files bool `json:"files,omitempty"`
+	// LeavesFiles moves a copy without volumes, and leaves its $STATE_DIR and the files of its mounts behind.
+	LeavesFiles bool `json:"leaves_files,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
@@ -97,6 +103,8 @@ type AdvanceTransfer struct {
 	// Arrived, if true, records that the data is now on the target host, but does not start the copy. It is valid for a
 	// restore, and for moving the data of a copy that is not assigned to any host.
 	Arrived bool `json:"arrived,omitempty"`
+	// Failed is set with Ended if the files could not be copied. It makes the target unfit, so that the move is not repeated.
+	Failed bool `json:"failed,omitempty"`
 }
 
 // Transfer returns the transfer of a copy's data, if one is under way.
@@ -119,6 +127,9 @@ type transferEditor struct {
 }
 
 func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
+	if c.Files {
+		return ed.beginFileTransfer(c)
+	}
 	if r := ed.recordMoveOutcome(c); r != nil {
 		return r
 	}
@@ -160,11 +171,14 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 		return nil
 	case host.Drain != DrainNone && c.Failed == "":
 		return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, c.Host)
+	case !placed && c.LeavesFiles && e.LastHosts[c.N] != "":
+		ed.tx.setLastHost(key, c.Host)
+		return nil
 	case !placed:
 		return ed.moveUnplaced(e, host.Host, c)
 	case !e.KeepsData():
 		next := *p
-		next.Goal = c.Host
+		next.Goal, next.LeavesFiles = c.Host, c.LeavesFiles
 		ed.tx.storeWithoutNotifyingHost(next)
 		return nil
 	}
@@ -225,7 +239,7 @@ func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 // cancelMove ends the move of a copy that is to stay where it is.
 func (ed *transferEditor) cancelMove(p Placement) {
 	if ed.end(p.Key()); p.Goal != "" {
-		p.Goal = ""
+		p.Goal, p.LeavesFiles = "", false
 		ed.tx.storeWithoutNotifyingHost(p)
 	}
 }
@@ -291,6 +305,9 @@ func (ed *transferEditor) advanceTransfer(c AdvanceTransfer) *Rejected {
 		ed.setMoveFailureReason(c.Copy, "to "+transfer.To+": "+c.Ended)
 		if transfer.Source.Snapshot != "" {
 			ed.recordFailedRestore(c.Copy)
+		}
+		if c.Failed {
+			ed.tx.markUnfit(UnfitHost{App: c.Copy.App, Host: transfer.To, Why: c.Ended})
 		}
 		return nil
 	case c.Arrived:

@@ -120,10 +120,13 @@ func (t *txn) storePlacement(p Placement) {
 }
 
 // promoteOrDemoteSurgeCopy turns a regular copy into a surge copy, or the reverse. The copy does not
-// restart, and its host is not notified.
+// restart.
 func (t *txn) promoteOrDemoteSurgeCopy(p Placement) {
 	p.Surge, p.Relief = !p.Surge, nil
 	t.storeWithoutNotifyingHost(p)
+	if t.state.level >= WriterLevel { // for Assignment.Surge
+		t.changedHosts[p.Host] = true
+	}
 }
 
 // storeWithoutNotifyingHost stores fields of a placement that only the leader uses. The copy does not restart,

@@ -139,16 +139,6 @@ func readUpdateOrder(s *service) {
 		order = intent.OrderStopFirst
 	}
 
-	// By default, an app without its own volumes starts the new copy before it stops the old one. On a volume taken over
-	// from another app, that would run two databases on the same files.
-	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesVolumeOfPreviousApp() {
-		order = intent.OrderStopFirst
-		if s.deployed.Update.Order != order {
-			s.note(s.source.Pos, "each update stops the service first, because it has taken over a volume; "+
-				"if two copies may use that at once, set update.order to start-first")
-		}
-	}
-
 	if order == "" || s.app.Update.Order != "" {
 		return
 	}

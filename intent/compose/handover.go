@@ -23,17 +23,6 @@ func (p *project) isVolumeOfPreviousApp(name string, v intent.Volume) bool {
 	return borrows && slices.ContainsFunc(p.Apps, func(d DeployedApp) bool { return d.Spec.Name == app && lending.IsUnusedByOwner(d.Spec.Volumes[lent]) })
 }
 
-// writesVolumeOfPreviousApp reports whether the service writes to a volume that it has taken over from another app. That app
-// still stores the data, but has stopped using it.
-func (s *service) writesVolumeOfPreviousApp() bool {
-	for _, v := range s.app.Volumes { // order does not matter
-		if owner, name := s.volumeOwnerAt(v.Path); owner != nil && !v.ReadOnly && lending.IsUnusedByOwner(owner.app.Volumes[name]) {
-			return true
-		}
-	}
-	return false
-}
-
 // deployedVolumeRef identifies the deployed app and volume in which some data is stored.
 type deployedVolumeRef struct {
 	app  intent.App

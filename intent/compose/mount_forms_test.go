@@ -79,6 +79,8 @@ func TestEachMountSyntaxIsConverted(t *testing.T) {
 		`a: [` + chosen("./site", "/s", "volume") + `]}`:                       `"volume" is not data, source, file or bind`,
 		`a: [{type: volume, source: up, target: /u, x-ganglion: {as: bind}}]}`: `only a mount of type bind`,
 
+		`a: [{type: bind, source: /srv/up, target: /u, x-ganglion: {same_on_all_hosts: true}}]}`: `mount "/u" { host = "/srv/up" same_on_all_hosts = true } restart`,
+
 		`a: [` + chosen("./site", "/s", "bind") + `, ` + chosen("./site", "/t", "file") + `]}`: `has another form`,
 	} {
 		r, err := usedCheckout.convert(t, services, Options{})

@@ -35,6 +35,7 @@ type mount struct {
 	local LocalPathInfo // describes the local path of a bind mount
 
 	chosenForm      string // the value of x-ganglion.as, or ""
+	sameOnAllHosts  bool   // the value of x-ganglion.same_on_all_hosts
 	noCopy          bool
 	isSingleFile    bool // the source is one file, which becomes a volume
 	isGloballyNamed bool // the volume is external or explicitly named, so other projects can use it
@@ -68,6 +69,7 @@ func readVolumes(s *service, list *model.Node) {
 			service: s, pos: n.Pos, kind: n.Get("type").String(), source: n.Get("source").String(),
 			target: cleanPath(n.Get("target").String()), readOnly: n.Get("read_only").True(),
 			chosenForm: n.Get(model.Extension, "as").String(), noCopy: n.Get("volume", "nocopy").True(),
+			sameOnAllHosts: n.Get(model.Extension, "same_on_all_hosts").True(),
 		}
 		options := []string{"size=" + n.Get("tmpfs", "size").String(), "mode=" + n.Get("tmpfs", "mode").String()}
 		if m.kind == kindVolume && m.source != "" && !s.project.Earlier {
@@ -270,7 +272,7 @@ var (
 	timeZoneFiles = []string{"/etc/localtime", "/etc/timezone"}
 )
 
-// declareHostPath converts the bind mount of an absolute path. It reports whether that path may hold data.
+// declareHostPath converts the bind mount of an absolute path. It reports whether that path may hold data that only one host has.
 func declareHostPath(m *mount, source string) bool {
 	s := m.service
 	if enginePath().MatchString(source) {
@@ -284,9 +286,9 @@ func declareHostPath(m *mount, source string) bool {
 
 	zone := slices.Contains(timeZoneFiles, source)
 	declared := s.updateAppOrReportKey(m.pos, "volumes", func(a *intent.App) {
-		put(&a.Mounts, m.target, intent.Mount{Host: source, ReadOnly: m.readOnly || zone, Optional: zone})
+		put(&a.Mounts, m.target, intent.Mount{Host: source, ReadOnly: m.readOnly || zone, Optional: zone, SameOnAllHosts: m.sameOnAllHosts})
 	})
-	return declared && !zone && !systemPath().MatchString(source) && !s.app.PerHost
+	return declared && !zone && !m.sameOnAllHosts && !systemPath().MatchString(source) && !s.app.PerHost
 }
 
 // pinAppsUsingHostPaths stops an app that writes to a host directory from being moved away from its files. An app with a

@@ -298,6 +298,12 @@ func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 			out = append(out, describeLostWrites(st.App, d))
 		}
 	}
+	if st.NewMountHome != "" {
+		out = append(out, finding{
+			kind: MountHome, app: st.App, names: []string{st.NewMountHome},
+			why: "A drain does not move them, and they wait for a host that is lost.",
+		})
+	}
 	if st.OneHost != "" {
 		out = append(out, finding{
 			kind: OneHost, app: st.App, names: []string{st.OneHost},

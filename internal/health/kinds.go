@@ -57,6 +57,7 @@ const (
 	NeedsStopped    Kind = "needs-stopped"
 	Restarted       Kind = "restarted"
 	OneHost         Kind = "one-host"
+	MountHome       Kind = "mount-home"
 	QuorumOnOneHost Kind = "quorum-on-one-host"
 	Connections     Kind = "connections"
 
@@ -398,6 +399,10 @@ var Table = []TroubleDefinition{
 		Advice: "Read its output:", Command: "logs {copy}",
 	},
 	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data. Then dismiss this notice:", Command: "dismiss {app}"},
+	{
+		Kind: MountHome, Level: Notice, Text: "The copies of {app} stay on their hosts, because they write to {name} there.",
+		Advice: "If all hosts have the same files there, set same_on_all_hosts = true in that mount. Otherwise dismiss this notice:", Command: "dismiss {app}",
+	},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},
 }

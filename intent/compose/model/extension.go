@@ -54,7 +54,7 @@ func newExtensionSchemas() extensionSchemas {
 	service["port"], service["check"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedOnMerge()
 
 	mount := data()
-	mount["as"] = &valueSchema{}
+	mount["as"], mount["same_on_all_hosts"] = &valueSchema{}, schemaOfHCLBlock(reflect.TypeFor[intent.Mount]()).fields["same_on_all_hosts"]
 	return extensionSchemas{
 		project: schemaAllowingEmptyBlocks(project), service: schemaAllowingEmptyBlocks(service),
 		volume: schemaAllowingEmptyBlocks(data()), mount: schemaAllowingEmptyBlocks(mount),

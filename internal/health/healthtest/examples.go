@@ -180,6 +180,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		in.Past.Restarts = map[string][]health.Restart{"web/0": {{At: now}}}
 	case health.QuorumOnOneHost:
 		web.Quorum = &topology.QuorumStatus{MinReady: 2, Crowded: "web/0", CrowdedHost: "h1", Spare: "h2"}
+	case health.MountHome:
+		web.NewMountHome = "/srv/uploads"
 	case health.OneHost:
 		web.OneHost = "h1"
 	case health.Connections:

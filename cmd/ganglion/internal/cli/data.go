@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // printKeptData prints where, and for how long, the data of removed apps is kept.
@@ -46,7 +47,7 @@ func warnOfLaggingMirrors(c *cli, st topology.AppStatus, include func(topology.C
 	}
 }
 
-// warnOfUndeclaredData warns about files that copies wrote outside of volumes, which a move would leave behind.
+// warnOfUndeclaredData warns about files that copies wrote outside of volumes.
 func warnOfUndeclaredData(c *cli, list []topology.AppData) {
 	for _, d := range list {
 		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, yellow, undeclaredDataLine(d)))
@@ -62,7 +63,8 @@ func undeclaredDataLine(d topology.AppData) string {
 		return fmt.Sprintf("%s has written %s of scratch files on %s, most of them in %q: an update or a move deletes them. "+
 			"Declare a volume with that path for what must last.", d.App, appDataSizeText(d), d.Host, d.Scratch)
 	}
-	return fmt.Sprintf("%s has written %s on %s and has no volume: a move leaves that behind. Declare volume \"data\" {} in the app, and it stays with its data.",
+	return fmt.Sprintf("%s has written %s on %s and has no volume: if that host is lost, the app starts without those files. "+
+		"Declare volume \"data\" {} in the app, and it stays with its data.",
 		d.App, appDataSizeText(d), d.Host)
 }
 
@@ -83,7 +85,9 @@ func printHostData(ctx context.Context, c *cli, host string) (copies []string) {
 				copies = append(copies, d.Copy)
 			}
 		}
-		warnOfUndeclaredData(c, slices.DeleteFunc(slices.Clone(st.Undeclared), func(d topology.AppData) bool { return d.Host != host }))
+		warnOfUndeclaredData(c, slices.DeleteFunc(slices.Clone(st.Undeclared), func(d topology.AppData) bool {
+			return d.Host != host || d.MovesWithCopy() && !health.IsJob(st)
+		}))
 	}
 	return copies
 }

@@ -15,7 +15,7 @@ import (
 
 const moveLong = `Moves one copy of an app to another host. An app with one copy needs no number.
 
-The data of an app with volumes goes with the copy: it is copied while the copy
+The copy's volumes and its STATE_DIR go with it: they are copied while the copy
 runs, then the copy stops, its last writes are copied, and it starts on HOST. If
 anything fails before that, the copy starts again where it was. To end a move that is
 under way, move the copy back to its host. An app in a group takes the whole group along.

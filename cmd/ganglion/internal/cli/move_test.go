@@ -127,7 +127,7 @@ func TestStatusShowsWhereDataIs(t *testing.T) {
 	}
 	f = newFakeAgent(t)
 	f.answer("GET /v1/status", []topology.AppStatus{{App: "shop", Undeclared: []topology.AppData{{App: "shop", Host: "box2", Bytes: 12e7}}}})
-	if got := f.run("status"); !strings.Contains(got.errs, `shop has written 120 MB on box2 and has no volume: a move leaves that behind`) {
+	if got := f.run("status"); !strings.Contains(got.errs, `shop has written 120 MB on box2 and has no volume: if that host is lost, the app starts without`) {
 		t.Errorf("%+v", got)
 	}
 }

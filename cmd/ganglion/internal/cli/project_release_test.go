@@ -250,7 +250,9 @@ func TestRenamingAServiceNeverGivesItsVolumeTwoWriters(t *testing.T) {
 		expect(t, m, 1, "removed the service of shop-web", "", "rollback shop/")
 		expect(t, m, 0, "takes over that app", "", "apply --prune "+shop("postgres", "/db"))
 		wantApps(t, m, "shop/shop-db shop/shop-web")
-		expect(t, m, 0, `"stop-first"`, "", "show shop-db")
+		if most := mostCopiesDuring(m, func() { expect(t, m, 0, "", "", "apply "+shop("postgres", "/var/lib/db")) }); most != 1 {
+			t.Errorf("%d copies ran at once", most)
+		}
 	})
 }
 

@@ -139,7 +139,7 @@ func TestScratchFilesOfACopyThatLeftItsHostWhileThatWasOffAreDroppedWithAnEvent(
 }
 
 func TestChangedWritableFileMovesWithItsCopy(t *testing.T) {
-	for name, more := range map[string]string{"with a volume": ", data:/data"} {
+	for name, more := range map[string]string{"with a volume": ", data:/data", "without a volume": ""} {
 		t.Run(name, func(t *testing.T) {
 			projectMesh(t, virtual.Config{Hosts: 2, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 				c := scratchCopy{t, m, "shop-web"}

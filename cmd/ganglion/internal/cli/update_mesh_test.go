@@ -186,21 +186,27 @@ func TestRollbackOfAProjectRevertsTheAppsOfItsLastUpdate(t *testing.T) {
 	})
 }
 
+// mostCopiesDuring returns the most copies that the first host runs at once in the 30 s from the start of f.
+func mostCopiesDuring(m *virtual.Mesh, f func()) (most int) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range 300 {
+			most = max(most, len(m.Hosts[0].Kernel().Running()))
+			virtual.Sleep(100 * time.Millisecond)
+		}
+	}()
+	f()
+	<-done
+	return most
+}
+
 func TestStopFirstNeverRunsTwoCopies(t *testing.T) {
 	for order, most := range map[string]int{"": 2, intent.OrderStopFirst: 1} {
 		db := filesApp("")
 		db.Update.Order = order
 		withFirstVersion(t, db, func(t *testing.T, m *virtual.Mesh) {
-			done, seen := make(chan struct{}), 0
-			go func() {
-				defer close(done)
-				for range 300 {
-					seen = max(seen, len(m.Hosts[0].Kernel().Running()))
-					virtual.Sleep(100 * time.Millisecond)
-				}
-			}()
-			expect(t, m, 0, "is ready", declared(t, db, "2"), "apply -")
-			if <-done; seen != most {
+			if seen := mostCopiesDuring(m, func() { expect(t, m, 0, "is ready", declared(t, db, "2"), "apply -") }); seen != most {
 				t.Errorf("order %q: %d copies at once, want %d", order, seen, most)
 			}
 		})
