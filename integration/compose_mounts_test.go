@@ -78,6 +78,14 @@ services:
 		return nil
 	})
 
+	other := r.Hosts[0]
+	if st, _ := awaitReady(t, p.Host, "shop-plain", 1); st.Copies[0].Host == other.Name {
+		other = r.Hosts[1]
+	}
+	p.Must("move", "--yes", "shop-plain", other.Name)
+	awaitReady(t, p.Host, "shop-plain", 1)
+	p.says("shop-plain", "echo again >>/etc/app.conf; cat /etc/app.conf", "mine again")
+
 	// Root's fresh checkout is applied, and the app moves.
 	p.sh(`rm -r site movies open both settings.json; mkdir site; echo 2 | tee site/theme settings.json; ganglion apply compose.yaml`)
 	to := r.Hosts[0]

@@ -85,7 +85,7 @@ func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
 		expect(t, m, 0, "", "", "restart shop")
 		c.check("restart", true)
 
-		h, before := c.locate()
+		h, _ := c.locate()
 		expect(t, m, 0, "", "", "stop shop")
 		h.Kill()
 		h.Start()
@@ -97,7 +97,7 @@ func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
 		h.Start()
 		c.check("a power cut", true)
 
-		_, before = c.locate()
+		_, before := c.locate()
 		apply("2", "b")
 		if _, now := c.locate(); now.Pid != before.Pid {
 			t.Fatal("a file with on_change: none has restarted the copy")
@@ -135,6 +135,20 @@ func TestScratchFilesOfACopyThatLeftItsHostWhileThatWasOffAreDroppedWithAnEvent(
 		virtual.Sleep(2 * time.Minute)
 		h.Start()
 		c.check("the return of the host", false, "left")
+	})
+}
+
+func TestJobLosesItsScratchFilesAfterARunWithoutAnEvent(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		c := scratchCopy{t, m, "report"}
+		const job = "app \"report\" {\nonce = true\nrun {\nimage = \"site\"\ncommand = [\"sleep\"]\n}\n}"
+		expect(t, m, 0, "", job, "apply - --detach")
+		c.write()
+		h, inst := c.locate()
+		h.Kernel().Exit(inst.Spec.ID, 0)
+		virtual.Sleep(10 * time.Second)
+		expect(t, m, 0, "", "", "restart report --detach")
+		c.check("the next run", false)
 	})
 }
 
