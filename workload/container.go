@@ -41,6 +41,9 @@ type Container struct {
 	// ExtraHosts holds additional entries for the copy's /etc/hosts; see intent.Run.
 	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
+	// Volatile is set if the writable layer lasts for one run, so that it need not survive a power cut. Spec.Equal ignores
+	// this field, which follows from the version.
+	Volatile bool `json:"volatile,omitempty"`
 	// Clean starts the container on an empty writable layer. Otherwise it gets the layer of the copy's previous start, whatever
 	// the version of that was; package scratch decides. Spec.Equal ignores this field.
 	Clean bool `json:"-"`

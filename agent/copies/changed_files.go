@@ -27,7 +27,7 @@ func (m *Manager) ChangedFile(id workload.CopyID) string {
 	m.mu.Lock()
 	assigned := m.assignments[id]
 	m.mu.Unlock()
-	if assigned.spec.Once {
+	if assigned.startsFreshEachRun() {
 		return ""
 	}
 	for _, item := range assigned.writableFiles() {
@@ -68,7 +68,7 @@ func (m *Manager) SaveChangedFiles(id workload.CopyID) error {
 
 	items := assigned.writableFiles()
 	switch {
-	case len(items) == 0 || assigned.spec.Once || assigned.target.Stopped == "":
+	case len(items) == 0 || assigned.startsFreshEachRun() || assigned.target.Stopped == "":
 		return nil
 	case state == workload.StatePending:
 		return fmt.Errorf("save the changed files of %s: the agent has just started, and does not know yet whether the copy runs", id)

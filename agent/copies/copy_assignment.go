@@ -85,7 +85,7 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 	}
 	if run := app.Run; run.Image != "" || assigned.id.IsRestoreTest() {
 		assigned.spec.Container = &workload.Container{
-			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID,
+			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Volatile: assigned.startsFreshEachRun(),
 			Network: run.Network, ExtraHosts: run.ExtraHosts, Init: run.Init, Seccomp: run.Seccomp,
 			Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
 			DropCapabilities: run.DropCapabilities, NoNewPrivileges: run.NoNewPrivileges, Groups: run.Groups, Ulimits: run.Ulimits,

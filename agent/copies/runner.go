@@ -84,7 +84,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		takenPorts: takenPorts{},
 		releaser:   resourceReleaser{cfg: &m.cfg},
 		secrets:    secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
-		scratch:    scratchFiles{cfg: &m.cfg, id: id},
+		scratch:    scratchFiles{cfg: &m.cfg, id: id, nextIsOneRun: id.IsOneOff() || m.assignments[id].startsFreshEachRun()},
 		net:        copyNet{m: m, id: id},
 	}
 	r.checks.net = &r.net
@@ -260,7 +260,7 @@ func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
 	}
 	r.publish()
 	r.scratch.recordOwner(r.sup.Status().Instance)
-	if r.releaser.releaseIfFinished(ctx, &r.assignment.spec, r.sup.Status()) && r.assignment.spec.Once {
+	if r.releaser.releaseIfFinished(ctx, &r.assignment.spec, r.sup.Status()) && r.assignment.startsFreshEachRun() {
 		r.scratch.dropAtEnd()
 	}
 	r.scratch.deleteDropped()

@@ -17,19 +17,22 @@ type scratchFiles struct {
 	unsaved bool          // the last attempt to record the owner has failed
 	fresh   bool          // the copy has no directory, so the driver must not reuse its mounts
 	dropped []scratch.Dropped
+
+	nextIsOneRun bool // the value of oneRun for the instance that is being started or adopted
 }
 
 func (c *Config) scratchStore() scratch.Store { return scratch.Open(c.Dir) }
 
-func startsFreshEachRun(spec *workload.Spec) bool { return spec.Once || spec.ID.IsOneOff() }
+// startsFreshEachRun reports whether the copy is a job or a one-off command. A service that is never restarted is neither.
+func (a copyAssignment) startsFreshEachRun() bool { return a.target.Policy.Once || a.id.IsOneOff() }
 
 // prepareStart drops the files that the assignment must not start on. Call deleteDropped after the start.
 func (f *scratchFiles) prepareStart(a *copyAssignment, crashLoop bool) (err error) {
 	next := scratch.Start{
 		Owner: scratch.Owner{Version: a.spec.Version, Generation: a.spec.Generation}, Reload: a.target.Continues,
-		OneRun: startsFreshEachRun(&a.spec), CrashLoop: crashLoop,
+		OneRun: a.startsFreshEachRun(), CrashLoop: crashLoop,
 	}
-	if f.owner == next.Owner && !crashLoop {
+	if f.nextIsOneRun = next.OneRun; f.owner == next.Owner && !crashLoop {
 		return nil
 	}
 	if !f.cfg.scratchStore().Has(f.id) {
@@ -66,7 +69,7 @@ func (f *scratchFiles) recordOwner(inst *workload.Instance) {
 	changed := false
 	if inst != nil && inst.Spec.Generation != 0 { // the generation of an adopted copy can be unknown
 		owner := scratch.Owner{Version: inst.Spec.Version, Generation: inst.Spec.Generation}
-		changed, f.owner, f.oneRun = owner != f.owner, owner, startsFreshEachRun(&inst.Spec)
+		changed, f.owner, f.oneRun = owner != f.owner, owner, f.nextIsOneRun
 	}
 	if f.oneRun || !changed && !f.unsaved {
 		return

@@ -108,7 +108,7 @@ func (h *Host) buildContainerPlan(spec workload.Spec, dirs CopyDirs) (*Plan, err
 		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: h.scratch.Dir(spec.ID), Own: dirs.Own,
 		Argv: unpacked.Config.Argv(spec.Command, c.Args), Dir: unpacked.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
 		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff() && !spec.ID.IsRestoreTest(),
-		Volatile: spec.Once || spec.ID.IsOneOff() || c.ReadOnly,
+		Volatile: c.Volatile || c.ReadOnly,
 	}
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname

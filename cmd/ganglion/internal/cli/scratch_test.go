@@ -138,6 +138,22 @@ func TestScratchFilesOfACopyThatLeftItsHostWhileThatWasOffAreDroppedWithAnEvent(
 	})
 }
 
+func TestServiceThatRunsOnceKeepsItsScratchFiles(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		c := scratchCopy{t, m, "shop-web"}
+		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", `  web: {image: site, entrypoint: [sleep], restart: "no"}`))
+		c.write()
+		h, inst := c.locate()
+		h.Kernel().Exit(inst.Spec.ID, 0)
+		virtual.Sleep(10 * time.Second)
+		expect(t, m, 0, "", "", "restart shop --detach")
+		c.check("its end and restart", true)
+		if _, inst = c.locate(); inst.Spec.Container.Volatile {
+			t.Error("the copy's fsync has no effect")
+		}
+	})
+}
+
 func TestJobLosesItsScratchFilesAfterARunWithoutAnEvent(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		c := scratchCopy{t, m, "report"}
