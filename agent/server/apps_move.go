@@ -73,7 +73,7 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	}
 
 	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool {
-		return d.Host != from.Host || d.Host == req.Host || d.MovesWithCopy() && !a.IsJob() && !req.Empty
+		return d.Host != from.Host || d.Host == req.Host || d.MovesWithCopy() && !req.Empty
 	})
 	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
 	return api.MoveResponse{

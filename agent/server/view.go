@@ -210,9 +210,8 @@ func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview, l
 	}
 
 	for _, m := range moves {
-		app, _ := state.App(m.Copy.App)
 		for _, d := range v.dataOutsideVolumes(state, m.Copy.App) {
-			if d.Host == m.From && !seen[d] && (!d.MovesWithCopy() || app.IsJob() || slices.Contains(lost, d.Host)) {
+			if d.Host == m.From && !seen[d] && (!d.MovesWithCopy() || slices.Contains(lost, d.Host)) {
 				seen[d] = true
 				out = append(out, d)
 			}

@@ -101,6 +101,7 @@ func (p *planner) decide() Decision {
 		p.mirrors.plan(a)
 		if a.IsJob() {
 			p.jobs.watchRun(a)
+			p.transfers.plan(a)
 			continue
 		}
 		if !a.frozen {

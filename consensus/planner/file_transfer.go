@@ -13,7 +13,7 @@ import (
 
 // carriesFiles reports whether a move of the copy needs a transfer of its directory.
 func (c *copyPlan) carriesFiles() bool {
-	if c.app.IsJob() || c.app.Spec.PerHost || c.Surge || c.LeavesFiles || !c.hasFiles() {
+	if c.app.IsJob() && c.app.group != nil || c.app.Spec.PerHost || c.Surge || c.LeavesFiles || !c.hasFiles() {
 		return false
 	}
 	return !c.app.isHostLost(c.host) && (!c.host.hasDiskCordon() || c.isAskedToLeave()) // a broken disk counts as lost
@@ -72,6 +72,9 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	progress := target.obs.Transfers[transfer.ID]
 	arrived, sourceLost := transfer.Final && progress.Done, a.isHostLost(c.host)
 	leaveReason, _ := a.moveReason(c)
+	if leaveReason == "" && c.runEnded && a.Job.Active() {
+		leaveReason = "host " + c.Host + " cannot take its next run"
+	}
 	switch {
 	case a.isHostLost(target):
 		return "host " + transfer.To + " is lost", false
@@ -88,7 +91,9 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	}
 
 	version := c.Version
-	if c.Leaving != "" && a.mayAssignCurrentVersion(c) && target.accepts(a.placementRequestToFollowFiles(c, a.Version)) {
+	if a.IsJob() && a.Job.Active() {
+		version = a.Job.Run.Version
+	} else if c.Leaving != "" && !a.IsJob() && a.mayAssignCurrentVersion(c) && target.accepts(a.placementRequestToFollowFiles(c, a.Version)) {
 		version = a.Version
 	}
 	n := a.placementRequestToFollowFiles(c, version)
@@ -98,18 +103,39 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 
 	switch {
 	case !c.Stopped: // movePlanner stops the copy
-	case c.Leaving == "": // a user has stopped the copy, and must not start it during the last pass
+	case c.Leaving == "" && !a.IsJob(): // a user has stopped the copy, and must not start it during the last pass
 		next := c.Placement
 		next.Leaving = topology.Clip(cmp.Or(leaveReason, "it moves to host "+transfer.To))
 		p.draft.updatePlacement(a, c, next, "")
 	case !c.isConfirmedStopped() && !sourceLost || c.singletonCouldStillBeRunning():
 	case !transfer.Final:
 		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
+	case c.runEnded && a.Job.Active() && a.awaitedJob != nil: // the new placement would begin the next run too early
 	case arrived:
-		p.draft.updatePlacement(a, c, n.buildPlacement(target, version), c.Leaving)
+		next := n.buildPlacement(target, version)
+		if c.runEnded && !a.Job.Active() {
+			next.Ports = nil
+		}
+		p.draft.updatePlacement(a, c, next, cmp.Or(c.Leaving, leaveReason))
 		p.draft.ops[len(p.draft.ops)-1].transfer = transfer.ID
 	}
 	return "", false
+}
+
+// moveFilesOfIdleJob moves the placement of a job that does not run off a draining host, together with its files. It reports
+// whether that is under way.
+func (p *jobPlanner) moveFilesOfIdleJob(a *appPlan, c *copyPlan) bool {
+	if transfer, _ := p.view.state.Transfer(c.Key()); transfer.Files {
+		return true
+	}
+	if !c.carriesFiles() || c.whyFilesCannotMove() != "" {
+		return false
+	}
+	to := p.scheduler.choose(a.placementRequestToFollowFiles(c, c.Version))
+	if to != nil {
+		p.draft.beginFileTransfer(c, to)
+	}
+	return to != nil
 }
 
 // placementRequestToFollowFiles returns a leaving copy's requirements for the host that has received its files.

@@ -112,7 +112,7 @@ func (p *transferPlanner) plan(a *appPlan) {
 	}
 	for _, c := range a.copies {
 		x, ok := p.view.state.Transfer(c.Key())
-		if !ok || x.RestoresSavedData() || x.Unplaced || c.changed || p.draft.reachedChangeLimit() {
+		if !ok || x.RestoresSavedData() || x.Unplaced || a.IsJob() && !x.Files || c.changed || p.draft.reachedChangeLimit() {
 			continue
 		}
 		why, failed := "", false

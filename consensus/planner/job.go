@@ -31,8 +31,9 @@ type jobPlanner struct {
 // hosts.
 func (p *jobPlanner) watchRun(a *appPlan) {
 	for _, c := range a.allCopies() {
-		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone &&
-			!c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
+		idleInDrain := c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone &&
+			!c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive)
+		if c.N != 0 || c.Surge || idleInDrain && !p.moveFilesOfIdleJob(a, c) {
 			p.draft.removePlacement(a, c) // left over from before the app became a job, or no longer needed
 		}
 	}
@@ -94,6 +95,7 @@ func (p *jobPlanner) unixNow() int64 {
 func (p *jobPlanner) finishMovingJob(a *appPlan, c *copyPlan) {
 	switch {
 	case c.Leaving == "" || c.changed || !c.host.reporting || p.draft.reachedChangeLimit():
+	case c.carriesFiles() && p.view.isTransferring(c):
 	case c.leaveReason() == "" && c.fitsInPlace(c.Version):
 		p.draft.restartInPlace(a, c, c.Version)
 	case c.isConfirmedStopped() && !p.moves.placeOnNewHost(a, c, c.Version):
@@ -311,9 +313,22 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 	}
 
 	n := a.placementRequestFor(key, a.Job.Run.Version, keep)
+	hasFiles := old != nil && old.carriesFiles()
+	if hasFiles && (old.changed || p.view.isTransferring(old)) {
+		p.draft.recordUnplaced(key, "waiting for its files to leave "+old.Host)
+		return
+	}
+	if hasFiles && (old.host.accepts(n) || old.whyFilesCannotMove() != "") {
+		n.home = homeOn(old.host, 0)
+	}
+
 	target, why := p.placements.chooseHost(n)
-	if target == nil {
+	switch {
+	case target == nil:
 		p.draft.recordUnplaced(key, why)
+		return
+	case hasFiles && target != old.host:
+		p.draft.beginFileTransfer(old, target)
 		return
 	}
 	a.copies = slices.DeleteFunc(a.copies, func(c *copyPlan) bool { return c == old })

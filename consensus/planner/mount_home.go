@@ -93,7 +93,7 @@ func (c *copyPlan) mustReturnToItsHost() bool {
 	if c.Surge || c.app.KeepsData() || c.app.isGroupMoving() {
 		return false
 	}
-	return c.hasMountHome() || c.host.MayStop && c.carriesFiles()
+	return c.hasMountHome() || (c.host.MayStop || c.app.IsJob()) && c.carriesFiles()
 }
 
 // bindToFiles restricts a request to the hosts that have the files which the copy has written outside of volumes.

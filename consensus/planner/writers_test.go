@@ -356,6 +356,40 @@ func TestPlannedMovesTakeTheFilesOfACopyAlong(t *testing.T) {
 	}
 }
 
+func TestJobFindsItsFilesInEachRun(t *testing.T) {
+	job := func(version string, change ...func(*intent.App)) intent.App {
+		a := NewApp("db", 1, append(change, atVersion(version))...)
+		a.Count, a.Once = nil, true
+		return a
+	}
+	finish := func(w *writerWorld) {
+		run := RunRecord{App: "db", Of: w.App("db").Job.Run.Index, Outcome: RunDone}
+		w.Must(Command{RecordRuns: &RecordRuns{Runs: []RunRecord{run}}})
+		w.settle()
+	}
+	w := newWriterWorld(t, StorageLocal, true, job("1"))
+	first := w.onlyHost()
+	finish(w)
+
+	w.drain(first, false)
+	second := w.onlyHost()
+	if h, _ := w.State.Host(first); second == first || h.Drain != DrainDrained || w.App("db").Job.Active() {
+		t.Fatalf("after the drain of %+v it is on %s: %+v", h, second, w.App("db").Job)
+	}
+	w.Must(Command{SetDrain: &SetDrain{Host: first, Drain: DrainNone}})
+	w.Put(job("2"))
+	if w.settle(); w.onlyHost() != second {
+		t.Errorf("its second run is on %s, and its files are on %s", w.onlyHost(), second)
+	}
+	finish(w)
+
+	w.Put(job("3", func(a *intent.App) { a.Place.Host = first }))
+	w.settle()
+	if p, _ := w.State.Placement(CopyKey{App: "db"}); p.Host != first || p.Stopped || p.Version != w.App("db").Version {
+		t.Errorf("its third run is %+v", p)
+	}
+}
+
 func TestFilesDoNotKeepACopyOnALostHost(t *testing.T) {
 	for shape, apps := range fileWriters() {
 		if shape == "group with data" {

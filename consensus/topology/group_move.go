@@ -189,7 +189,7 @@ func (s *State) isMoveValid(transfer AppTransfer) bool {
 	app, _ := s.App(transfer.App)
 	p, placed := s.Placement(transfer.Key())
 	if transfer.Files {
-		return !app.KeepsData() && !app.Spec.PerHost && !app.IsJob() && placed && !p.Surge && p.Host == transfer.From
+		return !app.KeepsData() && !app.Spec.PerHost && placed && !p.Surge && p.Host == transfer.From
 	}
 	if h, ok := app.DataLocation(transfer.N); s.groups[transfer.App] != nil || transfer.Unplaced {
 		return ok && h.Host == transfer.From && h.Data.ID < transfer.ID && !(transfer.Unplaced && placed)

@@ -286,8 +286,10 @@ func (eb *eventBuilder) placementChangeEvent(key CopyKey, move *Move) (OutboxEve
 	current, isPlaced := eb.state.Placement(key)
 
 	// A finished job keeps its placement. Treat that as unplaced, so that the next run is reported as a new placement.
-	// Deleting the leftover placement is still reported.
-	wasPlaced, isPlaced = wasPlaced && !(isPlaced && eb.before.IsFinishedJobRun(old)), isPlaced && !eb.state.IsFinishedJobRun(current)
+	// Deleting the leftover placement is still reported, and so is its move with the job's files.
+	if current.FilesFrom == 0 || !eb.state.IsFinishedJobRun(current) {
+		wasPlaced, isPlaced = wasPlaced && !(isPlaced && eb.before.IsFinishedJobRun(old)), isPlaced && !eb.state.IsFinishedJobRun(current)
+	}
 	event := PlacementEvent{App: key.App, N: key.N, From: old.Host, To: current.Host}
 	left := old
 	switch {

@@ -10,7 +10,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // printKeptData prints where, and for how long, the data of removed apps is kept.
@@ -85,9 +84,7 @@ func printHostData(ctx context.Context, c *cli, host string) (copies []string) {
 				copies = append(copies, d.Copy)
 			}
 		}
-		warnOfUndeclaredData(c, slices.DeleteFunc(slices.Clone(st.Undeclared), func(d topology.AppData) bool {
-			return d.Host != host || d.MovesWithCopy() && !health.IsJob(st)
-		}))
+		warnOfUndeclaredData(c, slices.DeleteFunc(slices.Clone(st.Undeclared), func(d topology.AppData) bool { return d.Host != host || d.MovesWithCopy() }))
 	}
 	return copies
 }
