@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,25 +73,34 @@ func otherHost(m *virtual.Mesh, h *virtual.Host) string {
 
 func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 2, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
-		c := scratchCopy{t, m, "shop-web"}
+		c := scratchCopy{t, m, "web"}
 		apply := func(release, conf string) {
-			keys := "environment: {RELEASE: '" + release + "'}, volumes: [{type: bind, source: ./conf, target: /conf, read_only: true, x-ganglion: {on_change: none}}]"
-			expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("web", keys), "conf", conf))
+			expect(t, m, 0, "", fmt.Sprintf(`app "web" {
+  run {
+    image   = "site"
+    command = ["sleep"]
+    env     = { RELEASE = %q }
+  }
+  file "/conf" {
+    content   = %q
+    on_change = "none"
+  }
+}`, release, conf), "apply -")
 		}
 		apply("1", "a")
 		apply("2", "a")
 		c.check("an update of a copy that has written nothing", false)
 
 		c.write()
-		expect(t, m, 0, "", "", "restart shop")
+		expect(t, m, 0, "", "", "restart web")
 		c.check("restart", true)
 
 		h, _ := c.locate()
-		expect(t, m, 0, "", "", "stop shop")
+		expect(t, m, 0, "", "", "stop web")
 		h.Kill()
 		h.Start()
 		virtual.Sleep(time.Minute)
-		expect(t, m, 0, "", "", "start shop")
+		expect(t, m, 0, "", "", "start web")
 		c.check("stop, a restart of the agent, and start", true)
 
 		h.Crash()
@@ -102,13 +112,14 @@ func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
 		if _, now := c.locate(); now.Pid != before.Pid {
 			t.Fatal("a file with on_change: none has restarted the copy")
 		}
-		expect(t, m, 0, "", "", "restart shop")
+		expect(t, m, 0, "", "", "restart web")
 		c.check("a reload and restart", true)
 
 		apply("3", "b")
 		c.check("an update", false, "update")
 
 		c.write()
+		expect(t, m, 0, "", "", "drain --yes "+otherHost(m, h)) // or the mesh would move the failing copy
 		for range 150 {
 			h.Kernel().Exit(before.Spec.ID, 1)
 			virtual.Sleep(time.Second)
@@ -117,9 +128,10 @@ func TestScratchFilesSurviveRestartsAndAreDroppedWithAnEvent(t *testing.T) {
 		c.check("a crash loop", false, "update", "crash_loop")
 
 		c.write()
-		expect(t, m, 0, "", "", "move --yes shop-web "+otherHost(m, h))
+		expect(t, m, 0, "", "", "undrain "+otherHost(m, h))
+		expect(t, m, 0, "", "", "move --yes web "+otherHost(m, h))
 		c.check("a move", false, "update", "crash_loop", "left")
-		if left, _ := filepath.Glob(filepath.Join(h.Disk(), "data", "scratch", "*shop-web*")); left != nil {
+		if left, _ := filepath.Glob(filepath.Join(h.Disk(), "data", "scratch", "*web*")); left != nil {
 			t.Errorf("the old host has %v", left)
 		}
 	})
