@@ -15,8 +15,8 @@ import (
 type ProjectOptions = load.ProjectOptions
 
 // The values of ProjectOptions.Form. Older ganglion releases translated Compose files into apps differently. These values
-// say how to treat existing apps that may stem from such a translation. By default LoadWith compares them with the project's
-// services, and fails if it is unsure.
+// say how to treat existing apps that may stem from such a translation. By default a project updates only the apps of
+// its own set, and LoadWith fails if an app without a set may be one of its services.
 const (
 	FormEarlier = load.FormEarlier // the existing apps are this project's; keep the legacy Compose translation
 	FormNew     = load.FormNew     // the existing apps with the same names do not belong to the project

@@ -77,9 +77,9 @@ func TestImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade(t *testing
 			t.Fatalf("apply wiki: exit %d, want %q: %s", code, want, errs)
 		}
 	}
-	unchanged := func() {
+	unchanged := func(flags ...string) {
 		t.Helper()
-		h.Must("apply", shop)
+		h.Must(append([]string{"apply", shop}, flags...)...)
 		if c := copyOfDB(); c.Pid != before.Pid || c.Version != before.Version {
 			t.Fatalf("db was %+v, and is %+v", before, c)
 		}
@@ -91,7 +91,7 @@ func TestImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade(t *testing
 	h.StartAgent()
 	copyOfDB()
 	refused("add --new")
-	unchanged()
+	unchanged("--earlier")
 	h.Must("apply", wiki)
 	if got := askProject(t, h, "wiki", 8082); got != 1 {
 		t.Errorf("wiki begins with %d hits", got)

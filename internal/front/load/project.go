@@ -2,11 +2,7 @@ package load
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -39,8 +35,7 @@ type ProjectOptions struct {
 // projects under such plain names, and did not record which project an app came from.
 type Form string
 
-// The values of Form. If none is set, ganglion guesses from the existing apps' images, variables and volumes whether they
-// belong to the project. If it cannot tell, it fails and asks the user to choose.
+// The values of Form. If none is set, a project updates only the apps of its own set.
 const (
 	FormEarlier Form = "earlier" // update the existing apps, converting the project as older releases did
 	FormNew     Form = "new"     // deploy a new project beside the existing apps, and leave those alone
@@ -95,13 +90,6 @@ type Project struct {
 	Inactive, Dropped []string
 	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
-}
-
-// conversionPlan says whether a Compose project is converted as older releases did, and which existing apps it takes over.
-type conversionPlan struct {
-	legacy  bool
-	adopted []string // existing apps that the project takes over; so far they belong to no project
-	note    string
 }
 
 // convertForMesh converts a Compose project, taking into account what is already deployed. It refuses to overwrite apps that
@@ -231,118 +219,4 @@ func describeAppSet(name string) string {
 
 func hasApp(apps []intent.App, name string) bool {
 	return slices.ContainsFunc(apps, func(a intent.App) bool { return a.Name == name })
-}
-
-// planConversion decides whether a project is converted in the current form or in that of earlier releases.
-func (l Loader) planConversion(src *composeSource, mesh *DeployedState) (conversionPlan, error) {
-	form, alreadyCurrent := l.Project.Form, false
-	candidatesBySet := map[string][]intent.App{} // apps that an older release may have deployed, keyed by their --set name
-	for _, d := range mesh.Apps {
-		if d.Spec.Service == "" {
-			candidatesBySet[d.Set] = append(candidatesBySet[d.Set], d.Spec)
-		} else if d.Set == src.set && src.model.Root.Get("services", d.Spec.Service) != nil {
-			alreadyCurrent = true
-		}
-	}
-
-	switch {
-	case alreadyCurrent && form == FormEarlier:
-		return conversionPlan{}, errors.New("it has the present form, and cannot go back; leave out --earlier")
-	case alreadyCurrent:
-		return conversionPlan{}, nil
-	case mesh.Earlier && (form == FormNew || form == FormConvert):
-		return conversionPlan{}, fmt.Errorf("--%s needs a later release than some voters run; upgrade their agents first (ganglion peers lists them)", form)
-	}
-
-	var apps []intent.App
-	if len(candidatesBySet) > 0 {
-		apps = src.convertAsOlderReleasesDid()
-	}
-	return planForPossibleLegacyApps(src.set, form, apps, candidatesBySet, mesh.Earlier)
-}
-
-// planForPossibleLegacyApps decides whether an older release has deployed this project, and so how to convert it. It
-// compares legacyApps, the project as such a release would convert it, with the deployed apps of unknown origin. Those are
-// grouped by their --set name. The user's choice, if any, settles doubtful cases.
-func planForPossibleLegacyApps(
-	set string, userChoice Form, legacyApps []intent.App, deployedBySet map[string][]intent.App, hasOldVoter bool,
-) (conversionPlan, error) {
-	overlap := func(set string) (names []string) {
-		for _, a := range legacyApps {
-			if hasApp(deployedBySet[set], a.Name) {
-				names = append(names, a.Name)
-			}
-		}
-		return names
-	}
-
-	ownedApps, unownedApps := overlap(set), overlap("")
-	const kept = "keeps the names, volumes and ports of an earlier release; apply --convert gives it its own network, files and secrets"
-	switch {
-	case len(ownedApps) > 0 && userChoice == FormNew:
-		return conversionPlan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", limitedNameList(ownedApps))
-	case len(ownedApps) > 0 && userChoice == FormEarlier:
-		return conversionPlan{legacy: true, adopted: unownedApps}, nil
-	case len(ownedApps) > 0 && userChoice == FormConvert:
-		return conversionPlan{}, nil
-	case len(ownedApps) > 0 && hasOldVoter:
-		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
-	case len(ownedApps) > 0:
-		return conversionPlan{legacy: true, note: "project " + set + " " + kept}, nil
-	case userChoice == FormNew:
-		return conversionPlan{}, nil
-	case userChoice == FormEarlier:
-		return conversionPlan{legacy: true, adopted: unownedApps}, nil
-	}
-
-	switch match := matchProject(legacyApps, deployedBySet[""]); {
-	case match == sameProject:
-		p := conversionPlan{
-			legacy: userChoice != FormConvert, adopted: unownedApps,
-			note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(unownedApps),
-		}
-		if p.legacy && !hasOldVoter {
-			p.note += ". It " + kept
-		}
-		return p, nil
-	case len(unownedApps) > 0 && hasOldVoter:
-		return conversionPlan{},
-			fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
-				"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(unownedApps))
-	case len(unownedApps) > 0 && userChoice == FormConvert:
-		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. "+
-			"If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(unownedApps))
-	case match == undecided:
-		return conversionPlan{}, fmt.Errorf("the mesh has similar apps with the names of its services, and no record of their project: %s. "+
-			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them",
-			limitedNameList(unownedApps))
-	case hasOldVoter:
-		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
-	}
-
-	for _, other := range slices.Sorted(maps.Keys(deployedBySet)) { // check whether the project was deployed earlier under a different --set name
-		if other != "" && matchProject(legacyApps, deployedBySet[other]) == sameProject {
-			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. "+
-				"To make a project beside them, add --new", textfile.QuoteArgForMessage(other), limitedNameList(overlap(other)))
-		}
-	}
-	if userChoice == FormConvert {
-		return conversionPlan{}, errors.New("no app of an earlier release has the name of one of its services; leave out --convert, or add the --set of those apps")
-	}
-	if len(unownedApps) > 0 {
-		return conversionPlan{note: "project " + set + " is new, and leaves these apps as they are: " + limitedNameList(unownedApps)}, nil
-	}
-	return conversionPlan{}, nil
-}
-
-const earlierMeshNote = "a voter is of an earlier release, so the apps have the names of their services, " +
-	"and no files or secrets; after the upgrade, apply --convert changes that"
-
-// limitedNameList joins at most ten names with commas, and counts the rest.
-func limitedNameList(names []string) string {
-	const most = 10
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }

@@ -227,16 +227,15 @@ func TestApplyAdoptsOrConvertsComposeAppsOfAnEarlierRelease(t *testing.T) {
 		applyAsEarlier(t, m, shop, "")
 		before := m.History().Running("db")
 		expect(t, m, 1, "add --earlier: it replaces them and runs on their data. If not, add --new", "", "apply "+wiki)
-		expect(t, m, 1, "apply once with --earlier", "", "apply --convert "+wiki)
-		expect(t, m, 0, "now belong to project shop: db", "", "apply "+shop)
+		expect(t, m, 1, "add --earlier: it replaces them and runs on their data. If not, add --new", "", "apply "+shop)
+		expect(t, m, 0, "now belong to project shop: db", "", "apply --earlier "+shop)
 		if now := m.History().Running("db"); fmt.Sprint(now) != fmt.Sprint(before) {
 			t.Errorf("db ran as %v, and runs as %v", before, now)
 		}
 		expect(t, m, 1, "app db belongs to the set shop", "", "apply --earlier "+wiki)
 		expect(t, m, 0, "", "", "apply "+wiki)
 		expect(t, m, 1, "cannot go back", "", "apply --earlier "+wiki)
-		expect(t, m, 1, "To update them, add --set shop. To make a project beside them, add --new", "", "apply -p test "+shop)
-		expect(t, m, 0, "", "", "apply -p test --new "+shop)
+		expect(t, m, 0, "", "", "apply -p test "+shop)
 		expect(t, m, 0, "keeps the names, volumes and ports", "", "apply "+composeDir(t, "shop", dbOf("other")+dataVolume))
 		expect(t, m, 0, `"own"`, "", "apply --convert "+shop)
 		expect(t, m, 0, "nothing to change", "", "apply "+shop)
@@ -246,6 +245,25 @@ func TestApplyAdoptsOrConvertsComposeAppsOfAnEarlierRelease(t *testing.T) {
 		expect(t, m, 1, "leave out --convert", "", "apply --convert "+blog)
 		applyAsEarlier(t, m, blog, "prod")
 		expect(t, m, 0, "nothing to change", "", "apply --set prod "+blog)
+	})
+}
+
+func TestComposeProjectLeavesASimilarAppFromHCLAlone(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 4, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		const web = `app "web" {
+  count = 0
+  run {
+    image   = "site"
+    command = ["sleep"]
+    env     = { A = "1", B = "2", C = "3", D = "4" }
+  }
+}`
+		expect(t, m, 0, "", web, "apply -")
+		shop := composeDir(t, "shop", service("web", "environment: {A: 1, B: 2, C: x, D: y}, read_only: true, cap_drop: [ALL]"))
+		expect(t, m, 0, "project shop is new, and leaves these apps as they are: web", "", "apply "+shop)
+		wantApps(t, m, "shop/shop-web /web")
+		expect(t, m, 0, "nothing to change", web, "apply -")
+		expect(t, m, 0, "read_only", "", "show shop-web")
 	})
 }
 
