@@ -74,7 +74,6 @@ func (bw blockWriter) encodeBlocks(f fields.Field, v reflect.Value) {
 		}
 	case reflect.Pointer:
 		if !v.IsNil() { // an empty block is written too
-			bw.separateDeclarations()
 			blockWriter{body: bw.body.AppendNewBlock(f.Key, nil).Body()}.encode(v.Elem())
 		}
 	default:

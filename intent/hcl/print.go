@@ -1,6 +1,7 @@
 package hcl
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"reflect"
@@ -19,11 +20,46 @@ import (
 )
 
 // Print returns declarations as a file that Parse reads back unchanged. It omits default
-// values. It fails if a file cannot hold a value, or Parse would refuse it.
+// values. It fails if a file cannot hold a value, or Parse would refuse a declaration. The limits of one file do not apply to
+// the whole text, which may be that of a mesh.
 func Print(in intent.Intents) ([]byte, error) {
+	var blocks [][]byte
+	for _, one := range singleDeclarations(in) {
+		text, err := printOne(one)
+		if err != nil {
+			return nil, err
+		}
+		blocks = append(blocks, text)
+	}
+	return bytes.Join(blocks, []byte("\n")), nil
+}
+
+// singleDeclarations returns an Intents for each declaration, in the order of a file.
+func singleDeclarations(in intent.Intents) (list []intent.Intents) {
+	add := func(field int, value reflect.Value) {
+		var one intent.Intents
+		reflect.ValueOf(&one).Elem().Field(field).Set(value)
+		list = append(list, one)
+	}
+	all := reflect.ValueOf(in)
+	_, kinds := splitFields(all.Type(), keyOrders[all.Type()].printed)
+	for _, kind := range kinds {
+		if field := all.Field(kind.Index); field.Kind() == reflect.Slice {
+			for n := range field.Len() {
+				add(kind.Index, field.Slice(n, n+1))
+			}
+		} else if !field.IsZero() {
+			add(kind.Index, field)
+		}
+	}
+	return list
+}
+
+// printOne prints one declaration, and checks that Parse reads it back.
+func printOne(in intent.Intents) ([]byte, error) {
 	file := hclwrite.NewEmptyFile()
 	plain := in.WithoutDefaults()
-	blockWriter{body: file.Body(), root: true}.encode(reflect.ValueOf(plain))
+	blockWriter{body: file.Body()}.encode(reflect.ValueOf(plain))
 	text := emptyBlock().ReplaceAll(hclwrite.Format(file.Bytes()), []byte("{}"))
 
 	back, err := Parse("declaration", text)
@@ -50,19 +86,10 @@ var emptyBlock = lazyregexp.New(`\{\n\s*\}`)
 // blockWriter writes the attributes and child blocks of one HCL block.
 type blockWriter struct {
 	body *hclwrite.Body
-	root bool // the body is that of the whole file
-}
-
-// separateDeclarations writes an empty line before each top-level block but the first.
-func (bw blockWriter) separateDeclarations() {
-	if bw.root && len(bw.body.Blocks()) > 0 {
-		bw.body.AppendNewline()
-	}
 }
 
 // writeLabelledBlock appends a block with a label, even if the block is empty.
 func (bw blockWriter) writeLabelledBlock(kind, label string, fill func(blockWriter)) {
-	bw.separateDeclarations()
 	b := bw.body.AppendNewBlock(kind, []string{label})
 	for _, token := range b.BuildTokens(nil) {
 		if token.Type == hclsyntax.TokenQuotedLit {

@@ -31,7 +31,7 @@ func showCommand(c *cli) *cobra.Command {
 		Long: `Prints the present declaration of an app, a project, a sense, a backup target,
 or a reflex outside of apps. Without a name it prints all declarations. The output is
 HCL, or JSON with -o json, and apply accepts it unchanged. Fields with default values
-and comments are left out.
+and comments are left out. Split an output of more than 1 MiB before you apply it.
 
 The values of run.env are printed as they were declared; those of secrets never are.`,
 		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",
