@@ -18,12 +18,12 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms partial lives memory ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
+TRIALS   ?= guide symptoms partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory endurance qemu package packages macos release releases deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release releases deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -194,6 +194,10 @@ endurance: deps
 # The leader's memory under twenty times the writes of endurance, for CHURN.
 memory: deps
 	$(HEAVY) -count=1 -v -run '^TestLeaderMemoryLevelsOff$$' -timeout 0 ./integration -churn $(CHURN)
+
+# A mesh of 10,000 apps with ten versions each comes back from its backup, and one of 256 MiB from its snapshot. It needs 8 GB of memory.
+rebuild: deps
+	$(HEAVY) -count=1 -v -run '^TestLargestMesh' -timeout 0 ./integration -rebuild-apps 10000
 
 # The same requests through nginx and through the ingress, to Debian's application servers.
 servers: deps-servers

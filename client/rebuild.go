@@ -211,14 +211,17 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 	apps := current.Apps()
 	if !r.Resumes {
 		r.restore = r.savedState.ToRestoreCommand()
+		newer := copiesBackedUpAfterMesh(latestBackups)
 		for i, a := range r.restore.Apps {
-			r.restore.Apps[i].Homes = assumedHomes(a, latestBackups)
+			r.restore.Apps[i].Homes = assumedHomes(a, newer[a.Spec.Name])
 		}
 		r.Changes, r.Secrets = topology.RestoreChanges(current, r.restore), len(topology.SecretsOf(r.savedState).UserDefined())
 		apps = r.restore.AdaptedToMesh(current).Apps
 	}
 
+	declared := map[string]bool{}
 	for _, a := range apps {
+		declared[a.Spec.Name] = true
 		backup, _ := a.Spec.Backup()
 		// This app's dump can only be loaded into a running database cluster, so its copies cannot be restored one by one.
 		if a.Spec.DumpPort() != "" {
@@ -233,7 +236,7 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 
 	for _, subject := range slices.Sorted(maps.Keys(latestBackups)) {
 		name, _, isCopy := strings.Cut(subject, "/")
-		if isCopy && !slices.ContainsFunc(apps, func(a topology.App) bool { return a.Spec.Name == name }) {
+		if isCopy && !declared[name] {
 			if r.Undeclared = append(r.Undeclared, subject); latestBackups[subject].taken.After(latestBackups[restic.MeshSubject].taken) {
 				r.Missing = append(r.Missing, subject)
 			}
@@ -245,10 +248,22 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
 const unknownHome = "(unknown)"
 
+// copiesBackedUpAfterMesh returns, by app, the numbers of the copies whose last backup is newer than that of the mesh.
+func copiesBackedUpAfterMesh(latestBackups map[string]savedBackup) map[string][]int {
+	newer := map[string][]int{}
+	for subject, b := range latestBackups {
+		var key topology.CopyKey
+		if key.UnmarshalText([]byte(subject)) == nil && key.N < intent.MaxCopies && b.taken.After(latestBackups[restic.MeshSubject].taken) {
+			newer[key.App] = append(newer[key.App], key.N)
+		}
+	}
+	return newer
+}
+
 // assumedHomes returns a data record for every copy of an app that may have had data. It assumes that all their
 // volumes held files. The saved mesh state cannot settle that, because a copy may have been placed or written to after the
 // state was saved.
-func assumedHomes(a topology.App, latestBackups map[string]savedBackup) (homes []topology.Home) {
+func assumedHomes(a topology.App, backedUpLater []int) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
 	}
@@ -260,16 +275,22 @@ func assumedHomes(a topology.App, latestBackups map[string]savedBackup) (homes [
 		declared = 0
 	}
 
-	for n := range intent.MaxCopies {
+	numbers := slices.Clone(backedUpLater)
+	for n := range declared {
+		numbers = append(numbers, n)
+	}
+	for _, h := range a.Homes {
+		numbers = append(numbers, h.N)
+	}
+	slices.Sort(numbers)
+
+	for _, n := range slices.Compact(numbers) {
 		h, had := a.DataLocation(n)
 		if !had {
 			h = topology.Home{N: n, Host: unknownHome}
 		}
-		backup := latestBackups[topology.CopyKey{App: a.Spec.Name, N: n}.String()]
-		if had || n < declared || backup.taken.After(latestBackups[restic.MeshSubject].taken) {
-			h.Checkpoint.Filled = topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " "))
-			homes = append(homes, h)
-		}
+		h.Checkpoint.Filled = topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " "))
+		homes = append(homes, h)
 	}
 	return homes
 }

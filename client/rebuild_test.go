@@ -71,7 +71,7 @@ func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 	} {
 		app.Spec.Name = "db"
 		var filled []int
-		for _, h := range assumedHomes(app, last) {
+		for _, h := range assumedHomes(app, copiesBackedUpAfterMesh(last)[app.Spec.Name]) {
 			if h.Checkpoint.Filled.Has("state") {
 				filled = append(filled, h.N)
 			}

@@ -51,6 +51,8 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestCommandsOfTheGuideWorkFromALaptop", "takes minutes: make guide runs it"},
 	{"integration/install", "TestAddWithRPMAndFirewall", "takes minutes: make guide runs it"},
 	{"integration/install", "TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures", "takes minutes: make ingress runs it"},
+	{"integration", "TestLargestMeshRefusesToGrowAndIsRestored", "takes minutes: make rebuild runs it"},
+	{"integration", "TestLargestMeshIsRebuiltFromItsBackup", "takes minutes: make rebuild runs it"},
 	{"integration", "TestLeaderMemoryLevelsOff", "takes minutes: make memory runs it"},
 	{"integration/install", "TestEachLibraryRuleHandlesItsFaultOnRealHosts", "takes minutes: make symptoms runs it"},
 	{"integration/install", "TestTypicalMonitSaltAndPM2RulesWorkAsReflexes", "takes minutes: make symptoms runs it"},

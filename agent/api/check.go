@@ -1,6 +1,8 @@
 package api
 
 import (
+	"cmp"
+
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -13,10 +15,34 @@ func CheckIntents(in intent.Intents) (intent.Intents, error) {
 	if err := CheckDeclared(in); err != nil {
 		return in, err
 	}
-	if p := in.LocalArtifacts(); len(p) > 0 {
-		return in, Errorf(CodeInvalid, "%s", p[0].String())
+	if err := checkPushed(in); err != nil {
+		return in, err
 	}
 	return in.Normalize(), nil
+}
+
+// CheckStored validates the apps and host blocks of a whole mesh. It takes each by itself, because many applies have declared
+// them: they may exceed the limits of one apply, and an app may refer to a port that another app has lost since.
+func CheckStored(apps []intent.App, hosts []intent.Host) error {
+	all := intent.Intents{Apps: apps, Hosts: hosts}.WithoutDefaults() // the defaults do not count towards the size of an app
+	for i := range all.Apps {
+		if err := (intent.Intents{Apps: all.Apps[i : i+1]}).Validate(); err != nil {
+			return Errorf(CodeInvalid, "%v", err)
+		}
+	}
+	for i := range all.Hosts {
+		if err := (intent.Intents{Hosts: all.Hosts[i : i+1]}).Validate(); err != nil {
+			return Errorf(CodeInvalid, "%v", err)
+		}
+	}
+	return cmp.Or(checkCompiles(all), checkPushed(all))
+}
+
+func checkPushed(in intent.Intents) error {
+	if p := in.LocalArtifacts(); len(p) > 0 {
+		return Errorf(CodeInvalid, "%s", p[0].String())
+	}
+	return nil
 }
 
 // CheckDeclared validates intents like CheckIntents, but accepts packages and images that are not pushed yet.
@@ -24,6 +50,11 @@ func CheckDeclared(in intent.Intents) error {
 	if err := in.Validate(); err != nil {
 		return Errorf(CodeInvalid, "%v", err)
 	}
+	return checkCompiles(in)
+}
+
+// checkCompiles checks the expressions, schedules, rules and event filters of valid intents.
+func checkCompiles(in intent.Intents) error {
 	for _, e := range in.Expressions() {
 		if err := expr.Check(e.Source, e.Placement); err != nil {
 			return Errorf(CodeInvalid, "%s: %v", e.Path, err)

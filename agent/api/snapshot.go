@@ -2,8 +2,9 @@ package api
 
 import "github.com/ganglion-mesh/ganglion/consensus/topology"
 
-// MaxRestore is how many bytes the body of a RestoreRequest may have.
-const MaxRestore = 64 << 20
+// MaxRestore is how many bytes the body of a RestoreRequest may have. That covers the largest declarations of a mesh, and as
+// much again for its placements, secrets and records of data.
+const MaxRestore = 2 * topology.MaxDeclaredBytes
 
 // Snapshot is the answer of GET /v1/snapshot: the mesh at one instant, without
 // its keys and tokens.

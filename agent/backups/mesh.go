@@ -2,6 +2,7 @@ package backups
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 const fetchTimeout = 30 * time.Minute
 
 // backUpMesh backs up the mesh's state and the packages in use. If a package cannot be fetched, it backs up everything else
-// and then returns an error.
+// and then returns an error. So it does for a mesh that is too large to restore.
 func (mgr *Manager) backUpMesh(ctx context.Context, repo restic.Repository, unscheduled bool) error {
 	b, err := mgr.cfg.Snapshot(ctx)
 	if err != nil {
@@ -54,7 +55,7 @@ func (mgr *Manager) backUpMesh(ctx context.Context, repo restic.Repository, unsc
 	if err != nil {
 		return err
 	}
-	return missing
+	return cmp.Or(missing, b.State.CheckRestorable())
 }
 
 // stageSnapshot writes the mesh's snapshot into a new private directory, for restic to read.

@@ -26,6 +26,10 @@ type HostConnections struct {
 	Bulk   *http.Transport   // for packages, on separate connections so that no urgent request queues behind them
 	silent unresponsiveAddrs // addresses that have not answered lately, which get a short dial timeout
 
+	// Untimed is like Bulk, but waits for an answer as long as the other host answers pings. It is for requests whose work grows
+	// with the mesh.
+	Untimed *http.Transport
+
 	workers, workersBulk *http.Transport // like HTTP and Bulk, for requests to workers
 	// Refuse is an optional check after each TLS handshake. If it returns an error, the connection is closed.
 	Refuse func(tls.ConnectionState) error
@@ -44,6 +48,8 @@ const BulkFrame = 64<<10 - 9
 func NewHostConnections(id *trust.Identity, network Dialer) *HostConnections {
 	l := &HostConnections{id: id, net: network, Slowdown: func() int { return 1 }, Handshake: func(time.Duration) {}}
 	l.HTTP, l.Bulk = l.newTransport(), l.newBulkTransport()
+	l.Untimed = l.newBulkTransport()
+	l.Untimed.ResponseHeaderTimeout = 0
 	l.workers, l.workersBulk = l.transportForWorkers(l.newTransport()), l.transportForWorkers(l.newBulkTransport())
 	return l
 }
@@ -145,6 +151,7 @@ func (c *HostConnections) BulkClient(addr string) *api.Client {
 func (c *HostConnections) Close() {
 	c.HTTP.CloseIdleConnections()
 	c.Bulk.CloseIdleConnections()
+	c.Untimed.CloseIdleConnections()
 	c.workers.CloseIdleConnections()
 	c.workersBulk.CloseIdleConnections()
 }

@@ -421,6 +421,9 @@ func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.Stat
 	if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil { // dry run first, or a refused command would enter the Raft log at every poll
 		return &refusedError{res.Err}
 	}
+	if why := state.CheckGrowth(cmd); why != nil {
+		return &refusedError{why}
+	}
 	put.Live.Decision.Record = w.last.Encode()
 	return w.commit(ctx, cmd)
 }

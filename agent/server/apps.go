@@ -254,6 +254,9 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		if scenario.Put.Secrets, uncompared, err = aa.secrets.planSecretChanges(r, state, req, intents); err != nil {
 			return nil, err
 		}
+		if why := state.CheckGrowth(topology.Command{PutIntents: scenario.Put}); why != nil {
+			return nil, mesh.Rejection(why)
+		}
 	}
 
 	preview := planner.Plan(state, obs, scenario)

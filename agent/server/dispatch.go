@@ -175,7 +175,7 @@ func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 	if err != nil {
 		return nil, err
 	}
-	resp, err := d.connections.HTTP.RoundTrip(req.WithContext(ctx))
+	resp, err := d.transportFor(r).RoundTrip(req.WithContext(ctx))
 	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
 		return resp, nil
 	}
@@ -198,6 +198,14 @@ func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 	default:
 		return nil, api.Errorf(api.CodeUnknown, "%s at the leader %s: %v: it may or may not have happened; look before you try again", r.URL.Path, addr, err)
 	}
+}
+
+// transportFor returns the transport that forwards r. The whole state of a mesh must not delay the reports of this host.
+func (d *dispatcher) transportFor(r *http.Request) *http.Transport {
+	if r.URL.Path == "/v1/restore" || r.URL.Path == "/v1/snapshot" {
+		return d.connections.Untimed
+	}
+	return d.connections.HTTP
 }
 
 // copyResponse copies another agent's response to w.

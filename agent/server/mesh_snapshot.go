@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -139,13 +142,35 @@ func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	}
 
 	cmd.Restore.Differs = topology.ChangedFieldPaths(resp.Changes)
-	res, err := commit(r, ma.raft, cmd)
+	res, err := ma.commitRestore(r, state, *cmd.Restore)
 	if err != nil {
 		return nil, err
 	}
 	ma.log.Warn("the mesh was restored", "from_era", req.Restore.Era, "from_revision", req.Restore.Revision, "revision", res.Revision)
 	resp.Revision = res.Revision
 	return resp, nil
+}
+
+// restoreEntryTimeout limits the commit of one log entry of a restore. The last entry changes every app of the mesh.
+const restoreEntryTimeout = 2 * time.Minute
+
+// commitRestore commits a restore in as many log entries as it needs. A failure before the last entry changes nothing.
+func (ma *meshAPI) commitRestore(r *http.Request, state *topology.State, restore topology.Restore) (topology.Result, error) {
+	commands := state.RestoreCommands(restore, rand.Text())
+	parts, last := commands[:len(commands)-1], commands[len(commands)-1]
+	if last.RequestID = r.Header.Get(api.HeaderRequest); state.HasAccepted(last.RequestID) {
+		parts = nil // the last command only fetches the first result
+	}
+
+	for _, part := range parts {
+		_, err := commitWithin(r, ma.raft, part, restoreEntryTimeout)
+		if errors.Is(err, consensus.ErrUnknownOutcome) {
+			return topology.Result{}, api.Errorf(api.CodeNoLeader, "restore: the leader changed or lost its quorum meanwhile; nothing was changed; try again")
+		} else if err != nil {
+			return topology.Result{}, err
+		}
+	}
+	return commitWithin(r, ma.raft, last, restoreEntryTimeout)
 }
 
 // checkSnapshotIntents refuses a snapshot with intents that this release would not apply.
@@ -157,7 +182,7 @@ func checkSnapshotIntents(c topology.Restore) error {
 	for _, b := range c.HostBlocks {
 		in.Hosts = append(in.Hosts, b.Spec)
 	}
-	if _, err := api.CheckIntents(in); err != nil {
+	if err := api.CheckStored(in.Apps, in.Hosts); err != nil {
 		return api.Errorf(api.CodeOf(err), "restore: the snapshot has intents that this version refuses: %s", strings.TrimSpace(err.Error()))
 	}
 	return nil

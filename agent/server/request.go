@@ -27,6 +27,10 @@ func ReadBody(r *http.Request) ([]byte, error) {
 	case "/v1/restore":
 		limit = api.MaxRestore
 	}
+	if r.ContentLength > limit && limit == api.MaxRestore { // refuse at once, because reading that much takes long
+		return nil, api.Errorf(api.CodeInvalid, "restore: the snapshot has %d MiB as JSON, the limit is %d MiB; nothing was changed; take an earlier snapshot",
+			r.ContentLength>>20, limit>>20)
+	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, limit+1))
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "read request: %v", err)
@@ -60,24 +64,34 @@ func Decode(body []byte, v any) error {
 	return nil
 }
 
+const commitTimeout = 10 * time.Second
+
 // commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader. Within a batch it
 // only adds cmd to the draft.
 func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command) (topology.Result, error) {
 	if d, ok := r.Context().Value(draftKey{}).(*draft); ok {
 		return d.add(cmd)
 	}
+	cmd.RequestID = r.Header.Get(api.HeaderRequest)
+	return commitWithin(r, raft, cmd, commitTimeout)
+}
+
+// commitWithin is like commit, outside of a batch and without the request's idempotency key.
+func commitWithin(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command, timeout time.Duration) (topology.Result, error) {
 	node := raft.Node()
 	if node == nil {
 		return topology.Result{}, &consensus.NotLeaderError{}
 	}
-	cmd.RequestID = r.Header.Get(api.HeaderRequest)
+	if why := node.State().CheckGrowth(cmd); why != nil {
+		return topology.Result{}, mesh.Rejection(why)
+	}
 	if cmd.By == "" {
 		cmd.By = requesterOf(r)
 	}
 	if err := node.RequireFeatureLevel(r.Context(), cmd); err != nil {
 		return topology.Result{}, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	res, err := node.Apply(ctx, cmd)
 	if err != nil {

@@ -116,6 +116,10 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 // log entry. It returns them together with those of c.
 func (t *txn) applyCommand(before *State, c Command, events []OutboxEvent) ([]OutboxEvent, *Rejected) {
 	t.events = events
+	c, r := t.takeStagedParts(c)
+	if r != nil {
+		return nil, r
+	}
 	dispatcher := newCommandDispatcher(t)
 	if r := dispatcher.dispatch(c); r != nil {
 		return nil, r
@@ -269,6 +273,8 @@ func (d *commandDispatcher) dispatch(c Command) *Rejected {
 		return d.jobs.recordRuns(*c.RecordRuns)
 	case c.Restore != nil:
 		return d.restorer.restore(*c.Restore)
+	case c.StageRestore != nil:
+		return d.tx.stageRestorePart(*c.StageRestore)
 	case c.SetSigning != nil:
 		return d.signing.setPolicy(*c.SetSigning)
 	case c.PutSignature != nil:

@@ -76,6 +76,7 @@ type Command struct {
 	SelfCordon       *SelfCordonSetting     `json:"set_self_cordon,omitempty"`
 	Dismiss          *DismissAppWarnings    `json:"dismiss,omitempty"`
 	Batch            *Batch                 `json:"batch,omitempty"`
+	StageRestore     *Restore               `json:"stage_restore,omitempty"` // stores a part of a large restore; see State.RestoreCommands
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

@@ -28,8 +28,14 @@ func (e *UnknownCommandError) Error() string {
 	return fmt.Sprintf("decode command %q (version %d): this release does not know it; upgrade the agent", e.Kind, e.Version)
 }
 
-// kindRestore is the wire name of Command.Restore.
-const kindRestore = "restore"
+// The wire names of Command.Restore and Command.StageRestore.
+const (
+	kindRestore      = "restore"
+	kindStageRestore = "stage_restore"
+)
+
+// maxCommandElements is the maximum length of a list or a map in a command.
+const maxCommandElements = 1 << 16
 
 // envelopeVersion is raised when the meaning of an existing kind of command changes.
 const envelopeVersion = 1
@@ -54,7 +60,7 @@ type codec struct {
 }
 
 // commandCodec encodes and decodes log entries. It is never modified.
-var commandCodec = newCodec(1 << 16)
+var commandCodec = newCodec(maxCommandElements)
 
 func newCodec(maxElements int) codec {
 	return newCodecWithStrictness(maxElements, cbor.ExtraDecErrorUnknownField)
@@ -117,7 +123,7 @@ func DecodeCommand(data []byte) (Command, error) {
 	if err := commandCodec.dec.Unmarshal(data, &e); err != nil {
 		return Command{}, fmt.Errorf("decode command: %w", err)
 	}
-	if len(data) > MaxCommand && e.Kind != kindRestore {
+	if len(data) > MaxCommand && e.Kind != kindRestore && e.Kind != kindStageRestore {
 		return Command{}, fmt.Errorf("decode command %q: %d bytes, the limit is %d", e.Kind, len(data), MaxCommand)
 	}
 

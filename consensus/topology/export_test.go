@@ -47,3 +47,6 @@ func (s *State) AdmittingKey(digest string) string { return s.keyring.trustedKey
 func (s *State) Remembered() (byID, byIndex int)   { return s.requests.Len(), s.requestIDsByIndex.Len() }
 func (s *State) AddToken(t PutToken)               { s.tokens = insert(s.tokens, t.ID, t) }
 func (s *State) SetNamedImages(list []NamedImage)  { s.images.Named = list }
+
+// CheckGrowthUpTo is State.CheckGrowth with another limit.
+func CheckGrowthUpTo(s *State, c Command, limit int) *Rejected { return s.checkGrowth(c, limit) }

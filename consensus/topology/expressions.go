@@ -26,11 +26,15 @@ type placementRule struct {
 // newAppEntry returns the entry for an app. It reuses the compiled rules of old, which may be nil, if the expressions
 // and the schedule are unchanged.
 func newAppEntry(a App, old *AppEntry) *AppEntry {
+	size := &declaredSize{}
+	if old != nil && old.Modified == a.Modified && sameVersions(old.App, a) {
+		size = old.size
+	}
 	if old != nil && slices.Equal(old.Spec.Place.Require, a.Spec.Place.Require) &&
 		slices.Equal(old.Spec.Place.Prefer, a.Spec.Place.Prefer) && old.Spec.Schedule == a.Spec.Schedule {
-		return &AppEntry{App: a, rules: old.rules}
+		return &AppEntry{App: a, rules: old.rules, size: size}
 	}
-	return &AppEntry{App: a, rules: &compiledRules{}}
+	return &AppEntry{App: a, rules: &compiledRules{}, size: size}
 }
 
 func (e *AppEntry) ensureCompiled() *compiledRules {

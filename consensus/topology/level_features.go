@@ -373,6 +373,9 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the home of a copy with a writable mount", Fields: []string{
 		"topology.UpdatePlacements.Remember", "topology.App.LastHosts", "topology.DismissAppWarnings.MountHome", "topology.App.MountHomeKnown",
 	}},
+	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
+		"topology.Command.StageRestore", "topology.Restore.Part", "topology.stateSnapshot.StagedRestore",
+	}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

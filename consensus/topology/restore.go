@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// MaxRestore is the maximum size of an encoded Restore command, in bytes.
+// MaxRestore is the maximum size of one log entry of a restore, in bytes.
 const MaxRestore = 32 << 20
 
 // Restore is the command that returns a mesh to the declarations of a snapshot. It also raises the era, a counter of
@@ -40,6 +40,8 @@ type Restore struct {
 	Notifies      []Notify       `json:"notifies,omitempty"`
 	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
 	FormerMeshes  []FormerMesh   `json:"former_meshes,omitempty"`
+
+	Part RestorePart `json:"part,omitzero"` // set by the leader if the restore takes several log entries
 }
 
 // ToRestoreCommand returns the command that takes a mesh back to s.

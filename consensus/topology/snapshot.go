@@ -80,6 +80,8 @@ type stateSnapshot struct {
 	LastBlock int             `json:"last_block,omitempty"`
 
 	OneOffs []OneOff `json:"one_offs,omitempty"`
+
+	StagedRestore stagedRestore `json:"staged_restore,omitempty"`
 }
 
 type hostSnapshot struct {
@@ -136,8 +138,8 @@ func (s *State) toSerializedForm() stateSnapshot {
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastAssignedSubnet, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.hostBeingConfigured, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
-		FormerMeshes: s.formerMeshes,
-		Requests:     make(map[string]idempotencyRecord, s.requests.Len()),
+		FormerMeshes: s.formerMeshes, StagedRestore: s.stagedRestore,
+		Requests: make(map[string]idempotencyRecord, s.requests.Len()),
 	}
 
 	for e := range radix.Values(s.hosts) {
@@ -268,7 +270,7 @@ func (ss stateSnapshot) buildState() (*State, error) {
 
 	s.certificates, s.notifies = loadCertificates(ss.Certificates), ss.Notifies
 	s.hostBeingConfigured, s.boundaries, s.selfCordonOff = ss.SettingsTurn, ss.Boundaries, ss.SelfCordonOff
-	s.formerMeshes = ss.FormerMeshes
+	s.formerMeshes, s.stagedRestore = ss.FormerMeshes, ss.StagedRestore
 	for _, b := range ss.HostBlocks {
 		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
 	}

@@ -111,11 +111,12 @@ func decodeBackup(body []byte) (Backup, error) {
 	return b, nil
 }
 
-// WithoutSecrets returns the state without the CA key, the gossip key and the join and operator tokens.
+// WithoutSecrets returns the state without the CA key, the gossip key, the join and operator tokens, and the parts of an
+// unfinished restore.
 func (s *State) WithoutSecrets() *State {
 	bare := *s
 	bare.trust = Trust{CACert: s.trust.CACert}
-	bare.tokens = New().tokens
+	bare.tokens, bare.stagedRestore = New().tokens, nil
 	return &bare
 }
 

@@ -71,6 +71,7 @@ type State struct {
 
 	selfCordonOff bool
 	formerMeshes  []FormerMesh
+	stagedRestore stagedRestore
 
 	keyring keyring
 	secrets Secrets
@@ -85,6 +86,7 @@ type State struct {
 type AppEntry struct {
 	App
 	rules *compiledRules
+	size  *declaredSize
 }
 
 // hostEntry is a Host together with the Raft log index at which its assignments last changed.
