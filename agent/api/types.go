@@ -70,6 +70,10 @@ type Mesh struct {
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // periodic work on backup targets; omitted for an operator limited to some apps
 
+	// UnsavedSecrets are the secrets that backed-up data may need, if no target backs up the mesh. They are omitted for an
+	// operator who is limited to some apps.
+	UnsavedSecrets []string `json:"unsaved_secrets,omitempty"`
+
 	Notifies []NotifyStatus `json:"notifies,omitempty"` // state of the notify webhooks; omitted for an operator limited to some apps
 
 	// ExpiringTokens are the operators' tokens that expire soon and need a replacement. They are omitted for an operator

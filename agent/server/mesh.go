@@ -68,7 +68,7 @@ func (ma *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
 		m.BackupChores, m.Notifies = ma.backups.MaintenanceStatus(), notifyStatuses(state)
-		m.ExpiringTokens = expiringTokens(state.Tokens(), time.Now())
+		m.ExpiringTokens, m.UnsavedSecrets = expiringTokens(state.Tokens(), time.Now()), topology.SecretsMissingFromBackups(state)
 	}
 	return m
 }

@@ -30,11 +30,14 @@ func (h *history) troubles() error {
 	})
 }
 
-// webhook declares one that gets warnings too.
+// webhook declares one that gets warnings too. It also backs up the mesh, because the secret of the apps would be a warning.
 func (h *history) webhook() *virtual.Webhook {
 	m := h.world.(*virtualWorld).mesh
 	hook := m.Webhook()
-	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Notifies: []intent.Notify{{Name: "ops", URL: hook.URL, Level: intent.NotifyWarning}}}}, nil)
+	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{
+		Notifies:      []intent.Notify{{Name: "ops", URL: hook.URL, Level: intent.NotifyWarning}},
+		BackupTargets: []intent.BackupTarget{{Name: "keys", Repository: restictest.Quick(h.t), Password: password, Mesh: &intent.MeshBackup{}}},
+	}}, nil)
 	return hook
 }
 

@@ -123,6 +123,17 @@ func describeLostWrites(app string, d topology.CopyData) finding {
 	return t
 }
 
+// findUnsavedSecrets finds the secrets that backed-up data may need, and that no backup has.
+func (f troubleFinder) findUnsavedSecrets() []finding {
+	if len(f.input.Mesh.UnsavedSecrets) == 0 {
+		return nil
+	}
+	return []finding{{
+		kind: SecretsUnsaved, names: f.input.Mesh.UnsavedSecrets,
+		why: "Apps have backups, but the mesh has none. If the mesh is lost, data that needs a secret cannot be read.",
+	}}
+}
+
 // findLateBackupMaintenance finds the periodic tasks of backup targets that have failed or are late. Such a task checks the target, or
 // backs up the mesh's state to it.
 func (f troubleFinder) findLateBackupMaintenance() (out []finding) {

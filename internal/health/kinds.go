@@ -81,6 +81,7 @@ const (
 	ProofSkipped   Kind = "proof-skipped"
 	RestoreFailed  Kind = "restore-failed"
 	MeshBackupLate Kind = "mesh-backup-late"
+	SecretsUnsaved Kind = "secrets-unsaved"
 	TargetCheck    Kind = "target-check"
 	WritesLost     Kind = "writes-lost"
 
@@ -217,6 +218,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: MeshBackupLate, Level: Critical, Delay: dataTroubleDelay, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {has failed}.",
 		Advice: "The leader tries again by itself. See when:", Command: "backup list --target {name}",
+	},
+	{
+		Kind: SecretsUnsaved, Level: Warning, Key: string(SecretsUnsaved), Text: "No backup has the {secret|secrets} {names}.",
+		Advice: "Add mesh {} to a backup target. Hosts that make backups to a target can read it, so take a separate one if you trust them less than the voters.",
 	},
 	{
 		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {N troubles}.",

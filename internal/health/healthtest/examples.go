@@ -126,6 +126,8 @@ func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
 		m.Addresses = []api.MeshAddress{{Address: "192.0.2.10"}}
 	case health.TargetCheck:
 		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreCheck, Why: "wrong password", LateSince: now.Add(-time.Hour)}}
+	case health.SecretsUnsaved:
+		m.UnsavedSecrets = []string{"app-key"}
 	case health.MeshBackupLate:
 		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreMesh, Why: "wrong password", LateSince: now.Add(-time.Hour)}}
 	}

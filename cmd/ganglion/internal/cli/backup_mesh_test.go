@@ -193,3 +193,21 @@ func TestMeshStateIsBackedUpAfterAChange(t *testing.T) {
 		after("the command, and a check", 0, 4)
 	})
 }
+
+func TestKeyOfBackedUpDataIsATroubleUntilTheMeshIsBackedUp(t *testing.T) {
+	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
+		m.deploy("db", intent.Keep{})
+		expect(t, m.Mesh, 0, "", "", "secret generate key")
+		expect(t, m.Mesh, 0, "", "", "status --check=warning")
+
+		web := virtual.App("web", 0)
+		web.Secrets = map[string]intent.Secret{"key": {}}
+		m.Apply(web)
+		expect(t, m.Mesh, 1, "No backup has the secret key.", "", "status --check=warning")
+
+		target := intent.BackupTarget{Name: "nas", Repository: m.repo.Location, Password: "pw", Check: "@yearly", Mesh: &intent.MeshBackup{}}
+		m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{BackupTargets: []intent.BackupTarget{target}}}, nil)
+		expect(t, m.Mesh, 0, "", "", "backup mesh")
+		expect(t, m.Mesh, 0, "", "", "status --check=warning")
+	})
+}
