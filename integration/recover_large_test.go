@@ -58,7 +58,7 @@ func TestLargestMeshIsRebuiltFromItsBackup(t *testing.T) {
 	if out, err := setSecret(t, h, "restic-password", restictest.Password); err != nil {
 		t.Fatal(out, err)
 	}
-	h.Must("apply", h.File("db.hcl", fmt.Sprintf(lostTarget, repository)+databaseWithBackup))
+	h.Must("apply", "--timeout", "20m", h.File("db.hcl", fmt.Sprintf(lostTarget, repository)+databaseWithBackup))
 	row := h.Must("exec", "db", "--", "sh", "-c", "cat $STATE_DIR/row")
 	h.Must("backup", "now", "db")
 	measureCommand(t, h, "backup", "mesh")
@@ -68,6 +68,7 @@ func TestLargestMeshIsRebuiltFromItsBackup(t *testing.T) {
 	h = rig.New(t, 1).Hosts[0]
 	h.StartAgent()
 	measureCommand(t, h, "recover", "--yes", "--from", repository, "--password-file", h.File("password", restictest.Password))
+	h.Must("start", "db", "--timeout", "20m") // only waits
 	awaitOutput(t, h, row, "exec", "db", "--", "sh", "-c", "cat $STATE_DIR/row")
 	versions := regexp.MustCompile(`"version": *"\w+"`)
 	want, got := versions.FindAllString(history, -1), versions.FindAllString(h.Must("history", "web-0", "-o", "json"), -1)
@@ -133,13 +134,14 @@ func snapshotWithVersions(t *testing.T, count, valueBytes int) string {
 	}
 	state, spec := topologytest.NewWorld(t).State, in.Normalize().Apps[0]
 	for version := range topology.MaxHistory {
-		put := topology.PutIntents{}
+		put := topology.PutIntents{Versions: map[string]string{}}
 		for i := range count {
 			spec.Name, spec.Run.Env = fmt.Sprint("web-", i), map[string]string{}
 			for n := range variablesOfApp {
 				spec.Run.Env[fmt.Sprint("WEB_SETTING_", n)] = fmt.Sprintf("%0*d", valueBytes, (i*variablesOfApp+n)*topology.MaxHistory+version)
 			}
 			put.Intents.Apps = append(put.Intents.Apps, spec)
+			put.Versions[spec.Name] = fmt.Sprintf("%012d", version) // hashing would take most of the time
 		}
 		var result topology.Result
 		if state, result = state.Apply(state.Revision()+1, topology.Command{PutIntents: &put}); result.Err != nil {
