@@ -104,7 +104,7 @@ func (a controlAction) judgeCompletion(_ context.Context, list []AppStatus) prog
 		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
 			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.WhyCopyIsUnplaced(cp, nil))
 		}
-		if a.verb != Stop && cp.GaveUp && st.State != topology.AppRolling {
+		if a.verb != Stop && cp.GaveUp {
 			return failedVerdict(OutcomeFailed, st, "%s", statustext.Copy(cp))
 		}
 		if a.verb == Stop && !isStoppedOrLost(cp) || a.verb != Stop && !cp.Ready && !cp.Done {

@@ -36,7 +36,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a failure is not seen", File: "consensus/planner/copy_health.go", Old: "return c.obs.Failed || !c.ready", New: "return !c.ready"},
 	{Name: "no deadline", File: "consensus/planner/copy_health.go", Old: " || !c.ready && c.unreadyFor() >= c.app.deadline && !c.isSpared()", New: ""},
 	{Name: "a migration has a deadline", File: "consensus/planner/copy_health.go", Old: "c.app.deadline && !c.isSpared()", New: "c.app.deadline"},
-	{Name: "a migration that ends late flaps", File: "consensus/planner/copy_health.go", Old: "c.app.healthyFor && lapsed", New: "c.app.healthyFor"},
+	{Name: "a migration that ends late flaps", File: "consensus/planner/copy_health.go", Old: "lapsed := c.obs", New: "lapsed := true || c.obs"},
 	{
 		Name: "shared volumes get no surge copy", File: "consensus/topology/model_rollout.go",
 		Old: "(!a.KeepsData() || a.canShareVolumesWithSurge())", New: "!a.KeepsData()",

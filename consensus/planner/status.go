@@ -195,7 +195,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
-		cs.Ready, cs.Done, cs.GaveUp = o.Ready && c.host.reporting, c.done && c.ready, c.reportCurrent && o.GaveUp
+		cs.Ready, cs.Done, cs.GaveUp = o.Ready && c.host.reporting, c.done && c.ready, c.reportCurrent && o.GaveUp && c.Generation >= a.RestartAt
 		cs.Presumed = o.Ready && !c.host.reporting && !a.Spec.Singleton && (c.host.obs.Alive || c.host.obs.Hung)
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()

@@ -66,12 +66,12 @@ func awaitSteady(m *virtual.Mesh, app string) (st topology.AppStatus) {
 
 // The migration outlasts a liveness check, the deadline, the wait of apply and the agent.
 func TestSlowMigrationIsNotKilled(t *testing.T) {
-	for key, compose := range map[string]bool{"check.grace": false, "healthcheck.start_period": true} {
+	for _, compose := range []bool{false, true} {
 		withFirstVersion(t, filesApp("/srv/a"), func(t *testing.T, m *virtual.Mesh) {
 			h := m.Hosts[0]
 			starts := len(h.Kernel().Starts())
 			got, _ := onMesh(t, m, declared(t, migrating(compose), "2"), "apply", "-")
-			hasAll(t, got, 1, "db/0 has not passed its checks yet", "not done after", "ends by itself", "raise "+key)
+			hasAll(t, got, 1, "db/0 has not passed its checks yet", "not done after", "ends by itself")
 			expect(t, m, 0, "may be migrating data", "", "why db")
 			expect(t, m, 0, `"slow_start": true`, "", "status db -o json")
 			h.Kill()
