@@ -215,7 +215,7 @@ func TestRemovedHostLeavesNothingBehind(t *testing.T) {
 	first.Must("apply", first.File("web.hcl", sleepers("web", 8)))
 	awaitReady(t, first, "web", 8)
 	clearly := func(out string) {
-		if !strings.Contains(out, "Confirmed as gone: its copies, their directories, its Raft membership, its identity") {
+		if !strings.Contains(out, "Confirmed as gone: its copies, its Raft membership, its identity") {
 			t.Errorf("remove said: %s", out)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // These constants name the cleanup steps that are verified when a host is removed from the mesh.
 const (
 	ProvedCopies   = "copies"   // no copy runs on the removed host any more
-	ProvedFiles    = "files"    // verified that the host has deleted the files of its copies
+	ProvedFiles    = "files"    // verified that the host has set the files of its copies aside
 	ProvedPeer     = "peer"     // the host is no longer in the Raft quorum
 	ProvedIdentity = "identity" // verified that the mesh no longer accepts the host's certificate
 )

@@ -33,7 +33,7 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 			if why := view.whyMirrorBlocksRemoval(source, a, h); why != "" {
 				plan.Stay = append(plan.Stay, topology.Unplaced{Copy: key, Reason: why})
 			}
-			if !h.IsOn(source.Host) || a.Spec.PerHost || h.Checkpoint.Missing != "" && a.group == nil {
+			if !h.IsOn(source.Host) || h.Checkpoint.Missing != "" && a.group == nil {
 				continue
 			}
 			move, why := sc.dataMoveForHostRemoval(a, h, moves, stay)
@@ -55,6 +55,9 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 func (sc *scheduler) dataMoveForHostRemoval(
 	a *appPlan, home topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced,
 ) (_ []topology.MoveCopy, why string) {
+	if a.Spec.PerHost {
+		return nil, "the volumes of a per_host app do not move; save them with ganglion cp"
+	}
 	key := a.copyKey(home)
 	if x, ok := sc.view.state.Transfer(key); ok {
 		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why

@@ -21,7 +21,8 @@ from then on. The parts proved to be gone are printed, and recorded in the event
 host.HOST.removed.
 
 Copies that no other host takes are named first, and are stopped with the host. If the
-mesh would lose their volumes, the command refuses; --force gives them up.
+mesh would lose their volumes, as those of a per_host app, the command refuses;
+--force gives them up.
 
 A host that does not answer cannot be checked: --force removes it without that
 proof. If it comes back, it learns of its removal, stops its copies and cleans up.
@@ -37,7 +38,7 @@ func removeCommand(c *cli) *cobra.Command {
 	var yes, force, replace bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
-		Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left",
+		Use: "remove HOST", Short: "Decommission a host, with proof that its copies have ended",
 		Long: removeLong, Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
@@ -158,7 +159,11 @@ func removalLine(r api.Removal) string {
 		}
 		return strings.Join(out, ", ")
 	}
-	line := fmt.Sprintf("%s: removed from the mesh. Confirmed as gone: %s.", r.Host, list(r.Proved))
+	gone := slices.DeleteFunc(slices.Clone(r.Proved), func(part string) bool { return part == "files" })
+	line := fmt.Sprintf("%s: removed from the mesh. Confirmed as gone: %s.", r.Host, list(gone))
+	if len(gone) < len(r.Proved) {
+		line += " The files of its copies are set aside on its disk; its agent deletes them after 7 days."
+	}
 	if len(r.Unproved) > 0 {
 		line += " The host did not confirm the rest, so it may still have " + list(r.Unproved) + "."
 	}
