@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
@@ -31,17 +32,37 @@ func (m *meshMember) emitCopyDataRemoved(e removed.Entry) {
 // deleteExpiredCopyData deletes the data of removed copies once its retention time has passed, until ctx ends. It also runs on
 // a host that has left its mesh.
 func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
-	needed := func(e removed.Entry) bool {
-		m := a.member.Load()
-		return m != nil && m.data.IsTrashEntryInUse(e)
-	}
 	for next := expireEvery; sleep.For(ctx, next); {
 		if err := a.driver.removed.SaveDeadlines(); err != nil {
 			a.cfg.Logger.Debug("save the deadlines of kept data", "error", err)
 		}
-		if next = expireEvery; data.Expire(a.driver.removed, needed, a.cfg.Logger) {
+
+		m := a.member.Load()
+		freedSpace, onFullDisk := data.Expiry{
+			Store: a.driver.removed, Logger: a.cfg.Logger,
+			Needed:     func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntryInUse(e) },
+			Superseded: func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntrySuperseded(ctx, e) },
+			Deleted: func(e removed.Entry, early bool) {
+				if id, ok := data.CopyOfTrashEntry(e); ok && m != nil {
+					m.events.emit(events.New(events.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataDeleted{Path: e.Path, Early: early}))
+				}
+			},
+		}.Run()
+		if m != nil {
+			m.warnings.Set(health.HostKeptData, "kept data", describeKeptDataOnFullDisk(onFullDisk))
+		}
+		if next = expireEvery; freedSpace {
 			next = expireNext
 		}
 	}
 	return nil
+}
+
+// describeKeptDataOnFullDisk returns the host's note about kept data that a full disk does not delete, or "".
+func describeKeptDataOnFullDisk(list []removed.Entry) string {
+	if len(list) == 0 {
+		return ""
+	}
+	return "the mesh may have no other copy of the kept data of app " + list[0].App + ", so it stays; " +
+		"free other space, or see ganglion volume list and delete what you no longer need with ganglion volume clear"
 }

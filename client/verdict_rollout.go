@@ -111,6 +111,8 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 		return progressVerdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
 		return jobFailedVerdict(st, textfile.OneLine(st.Why))
+	case st.ChangedData != "":
+		return failedVerdict(OutcomeHeld, st, "%s is held: %s", st.App, statustext.WhyRolloutHalted(st))
 	case st.State == topology.AppHeld:
 		return failedVerdict(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.WhyRolloutHalted(st))
 	case st.Migrated:

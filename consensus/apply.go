@@ -22,9 +22,13 @@ const proposeTimeout = 10 * time.Second
 // not running. *topology.FeatureTooNewError: some voter may not understand the command. ErrNoEncoding: the command can
 // never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
-	cmd = n.State().FillInComputedFields(cmd)
+	before, given := n.State(), cmd
+	cmd = before.FillInComputedFields(given)
 	if err := n.ensureMeshLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
+	}
+	if now := n.State(); now.FeatureLevel() != before.FeatureLevel() { // some computed fields depend on the level
+		cmd = now.FillInComputedFields(given)
 	}
 
 	// Try the command locally first. A committed entry that panics would halt every server.

@@ -78,6 +78,7 @@ func Catalogue() []Kind {
 		newCatalogueEntry[AppRestarted](app), newCatalogueEntry[AppStopped](app), newCatalogueEntry[AppMoved](app),
 		newCatalogueEntry[AppFenced](app), newCatalogueEntry[AppNeedsHuman](app), newCatalogueEntry[AppAfterTimeout](app),
 		newCatalogueEntry[AppFilesKept](app), newCatalogueEntry[AppReloaded](app), newCatalogueEntry[AppDataRemoved](app), newCatalogueEntry[AppScratchDropped](app),
+		newCatalogueEntry[AppDataDeleted](app),
 		newCatalogueEntry[AppSelected](app), newCatalogueEntry[AppDeselected](app), newCatalogueEntry[AppDiverted](app), newCatalogueEntry[AppUndiverted](app),
 		newCatalogueEntry[AppExec](app),
 		newCatalogueEntry[AppFilesCopied](app),

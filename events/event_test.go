@@ -16,7 +16,7 @@ import (
 // The subjects users write their subscriptions against.
 const published = `
 ganglion.<mesh>.host.<host>.{joined,suspect,failed,recovered,left,draining,drained,undrained,removed,vitals,booted,paused,disk_blocked,disk_recovered,cordoned,uncordoned,diverted,undiverted,certificate_renewed,maintenance,maintenance_failed,configured}
-ganglion.<mesh>.app.<app>.<n>.{placed,unplaced,started,ready,unhealthy,exited,restarted,stopped,moved,fenced,needs_human,after_timeout,files_kept,reloaded,data_removed,scratch_dropped,selected,deselected,diverted,undiverted,exec,files_copied}
+ganglion.<mesh>.app.<app>.<n>.{placed,unplaced,started,ready,unhealthy,exited,restarted,stopped,moved,fenced,needs_human,after_timeout,files_kept,reloaded,data_removed,scratch_dropped,data_deleted,selected,deselected,diverted,undiverted,exec,files_copied}
 ganglion.<mesh>.rollout.<app>.{started,progressed,done,failed,rolledback,held}
 ganglion.<mesh>.reflex.<rule>.<host>.{fired,observed,suppressed,cleared,staged,reverted}
 ganglion.<mesh>.leader.<host>.{elected,lost}

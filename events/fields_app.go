@@ -146,7 +146,13 @@ type AppReloaded struct {
 // AppDataRemoved: the copy was removed permanently, and its host has set its data aside.
 type AppDataRemoved struct {
 	Path  string `json:"path"`  // where the data is now on the host
-	Until string `json:"until"` // when the data will be deleted; a full disk causes earlier deletion
+	Until string `json:"until"` // when the data will be deleted; a full disk deletes it earlier if the mesh has the same or newer data
+}
+
+// AppDataDeleted: a host has deleted data of the copy that it had set aside.
+type AppDataDeleted struct {
+	Path  string `json:"path"`            // where the data was on the host
+	Early bool   `json:"early,omitempty"` // the disk was full, and the mesh has the same or newer data
 }
 
 // AppFilesCopied: a user copies files into or out of a volume of the copy.

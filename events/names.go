@@ -51,6 +51,7 @@ func (AppFilesKept) EventType() string      { return "app.files_kept" }
 func (AppReloaded) EventType() string       { return "app.reloaded" }
 func (AppNeedsHuman) EventType() string     { return "app.needs_human" }
 func (AppDataRemoved) EventType() string    { return "app.data_removed" }
+func (AppDataDeleted) EventType() string    { return "app.data_deleted" }
 func (AppExec) EventType() string           { return "app.exec" }
 func (AppFilesCopied) EventType() string    { return "app.files_copied" }
 

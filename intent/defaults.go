@@ -92,7 +92,6 @@ func (a App) WithDefaults() App {
 	if a.RunsOnce() { // a rollback would run the earlier version again
 		setDefault(&a.Update.OnFailure, OnFailureHold)
 	}
-	setDefault(&a.Update.OnFailure, OnFailureRollback)
 	setDefault(&a.Disconnect.Policy, a.defaultDisconnectPolicy())
 	setDefault(&a.Disconnect.Grace, 5*Second)
 

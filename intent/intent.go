@@ -224,7 +224,9 @@ type Update struct {
 	Canary     int      `json:"canary,omitempty"`                     // copies that must run a new version successfully before the others get it
 	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // how long an updated copy must stay ready before the next is updated; default 5s
 	Deadline   Duration `json:"deadline,omitempty" hcl:",nonzero"`    // time within which an updated copy must become ready, or it has failed; default 2m
-	OnFailure  string   `json:"on_failure,omitempty"`                 // OnFailureRollback (the default), OnFailureHold or OnFailureForward
+	// OnFailure is OnFailureRollback, OnFailureHold or OnFailureForward. The default rolls back, but holds if the app stops
+	// first and another program has changed its data.
+	OnFailure string `json:"on_failure,omitempty"`
 	// MaxErrorRate is the highest share of ingress requests that a new version may answer with 5xx before it counts as
 	// failed: 0.05, in HCL also "5%".
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`

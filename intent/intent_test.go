@@ -24,7 +24,7 @@ func TestAppDefaultsMatchTheDocumentedValues(t *testing.T) {
 		`{"type":"exec","command":["x"],"every":"5s","timeout":"1s","grace":"10s","failures":3,"live":true},` +
 		`{"type":"smoke","command":["x"],"timeout":"1s"}],` +
 		`"restart":{"limit":5,"window":"10m","backoff_max":"1m"},` +
-		`"update":{"strategy":"rolling","parallel":1,"healthy_for":"5s","deadline":"2m","on_failure":"rollback"},` +
+		`"update":{"strategy":"rolling","parallel":1,"healthy_for":"5s","deadline":"2m"},` +
 		`"disconnect":{"policy":"replace","grace":"5s"},"stop":{"signal":"SIGTERM","grace":"10s"}}`
 	if string(data) != want {
 		t.Errorf("got  %s\nwant %s", data, want)

@@ -43,7 +43,6 @@ func (a App) withoutDefaults() App {
 	clearDefault(&a.Update.Parallel, defaults.Update.Parallel)
 	clearDefault(&a.Update.HealthyFor, defaults.Update.HealthyFor)
 	clearDefault(&a.Update.Deadline, defaults.Update.Deadline)
-	clearDefault(&a.Update.OnFailure, defaults.Update.OnFailure)
 	clearDefault(&a.Disconnect.Policy, a.defaultDisconnectPolicy())
 	clearDefault(&a.Disconnect.Grace, defaults.Disconnect.Grace)
 

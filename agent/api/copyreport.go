@@ -34,6 +34,8 @@ type CopyReport struct {
 	Spared    bool `json:"spared,omitempty"`     // the copy is starting, and update.deadline does not apply to it yet
 	SlowStart bool `json:"slow_start,omitempty"` // the copy keeps running although its first checks fail
 
+	DataChanged bool `json:"data_changed,omitempty"` // a version that is not proved yet may have changed the copy's data
+
 	// Crashes counts how often the copy has recently died, either by exiting or by being restarted as unhealthy. It is set
 	// only for repeated crashes.
 	Crashes int `json:"crashes,omitempty"`
@@ -63,6 +65,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		GaveUp: o.GaveUp, Spared: o.Spared, Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes, Crashes: o.Crashes, Loading: o.Loading, LoadFailed: o.LoadFailed,
+		DataChanged: o.DataChanged,
 	}
 	if !o.DataWritten.IsZero() {
 		c.DataWritten = new(o.DataWritten)
@@ -82,6 +85,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 		GaveUp: c.GaveUp, Spared: c.Spared, Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes, Crashes: c.Crashes, Loading: c.Loading, LoadFailed: c.LoadFailed,
+		DataChanged: c.DataChanged,
 	}
 	if c.DataWritten != nil {
 		o.DataWritten = *c.DataWritten

@@ -38,6 +38,7 @@ type copyAssignment struct {
 
 	data      topology.Data
 	borrowed  []topology.Borrowed
+	guard     topology.DataGuard
 	created   uint64 // Raft index at which the copy's app was declared
 	singleton bool   // the copy runs only under a lease
 }
@@ -53,7 +54,7 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 		smokeID: a.Smoke,
 		seeds:   volumeSeedsOf(a),
 
-		data: a.Data, borrowed: a.Borrowed, created: a.Created, singleton: app.Singleton,
+		data: a.Data, borrowed: a.Borrowed, guard: a.Guard, created: a.Created, singleton: app.Singleton,
 	}
 
 	policy, err := workload.PolicyOf(app)

@@ -133,6 +133,7 @@ func (a *pendingAssignment) addWaitReasonToReport(rep *CopyReport, hasPreviousVe
 func (r *runner) setCurrentAssignment(assigned copyAssignment, st packages.State) {
 	assigned.setPackage(st.Dir)
 	r.assignment, r.prepared = assigned, st.Ready && assigned.invalidErr == nil && assigned.unfilledReason == ""
+	r.dataWatch.follow(&r.assignment, r.m.cfg.Volumes)
 	if r.checks.probes == nil && r.runsAssignedGeneration(assigned) && assigned.unfilledReason == "" {
 		r.checks.makeProbes(r.assignment)
 		r.checks.beginDeferredProbes(r.assignment)

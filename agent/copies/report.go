@@ -52,6 +52,8 @@ type publishedRunnerState struct {
 	loading    bool
 	loadFailed bool
 
+	dataChanged bool
+
 	pending            *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
 	hasPreviousVersion bool               // the copy still follows its previous assignment while the new one waits
 	smoke              smokeRun
@@ -130,7 +132,7 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 	}
 	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
 	rep.Crashes, rep.Doubtful, rep.Busy = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != "", s.st.Busy
-	rep.Loading, rep.LoadFailed = s.loading, s.loadFailed && s.st.Failed
+	rep.Loading, rep.LoadFailed, rep.DataChanged = s.loading, s.loadFailed && s.st.Failed, s.dataChanged
 
 	if rep.Ready && rep.Why == "" {
 		rep.Why = s.st.Doubt
@@ -173,7 +175,7 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
 		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter &&
 		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
-		a.Doubtful == b.Doubtful && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
+		a.Doubtful == b.Doubtful && a.DataChanged == b.DataChanged && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
 }
 
 // portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
@@ -210,6 +212,7 @@ func (r *runner) publish() {
 	}
 
 	v.pending, v.selects = r.pending, r.assignment.app.SelectedPorts()
+	v.dataChanged = r.dataWatch.changed
 	if v.version == "" && v.pending != nil {
 		v.version = v.pending.assignment.target.Version
 	} else if v.pending != nil {

@@ -38,6 +38,7 @@ type runner struct {
 	scratch    scratchFiles
 	net        copyNet
 	dumpLoad   dumpLoader
+	dataWatch  dataWatch
 
 	assignment        copyAssignment
 	pending           *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
@@ -81,6 +82,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.CopyEventKind]string{}},
 		history:    instanceHistory{id: id, read: m.cfg.LastOutput},
 		store:      newRestartStateStore(&m.cfg, id),
+		dataWatch:  newDataWatch(&m.cfg, id),
 		takenPorts: takenPorts{},
 		releaser:   resourceReleaser{cfg: &m.cfg},
 		secrets:    secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
@@ -123,6 +125,7 @@ func (r *runner) run(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	var wake time.Time
+	r.dataWatch.load(r.handle)
 	r.restoreState(ctx)
 	r.replayMissedExit(ctx)
 	r.missedExit = nil
@@ -176,6 +179,10 @@ func (r *runner) run(ctx context.Context) {
 		case n := <-r.dumpLoad.updates:
 			wake = r.handleDumpLoadProgress(ctx, n)
 		case r.checks.smoke = <-r.checks.smokeResults:
+			r.dataWatch.compare()
+			r.publish()
+		case <-r.dataWatch.due:
+			r.dataWatch.compare()
 			r.publish()
 		case <-timer.C:
 			wake = r.step(ctx, workload.Tick{})
@@ -187,6 +194,7 @@ func (r *runner) run(ctx context.Context) {
 		}
 		r.net.release()
 		r.removeFiles()
+		r.dataWatch.trust("")
 		r.releaser.releaseUnassigned(ctx, r.id)
 		r.scratch.dropAtEnd()
 		r.scratch.deleteDropped()
@@ -213,6 +221,7 @@ func (r *runner) handleExit(ctx context.Context, exit workload.Exit) time.Time {
 	} else {
 		r.checks.resetForNewInstance(ctx)
 	}
+	r.dataWatch.compare()
 	return r.step(ctx, workload.Exited{Exit: exit})
 }
 

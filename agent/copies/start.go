@@ -40,6 +40,9 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 			r.flushData()
 		}
 	}
+	if err := r.dataWatch.verify(&r.assignment); err != nil {
+		return startFailed(err)
+	}
 	if r.dumpLoad.pending {
 		if err := r.prepareDumpLoad(); err != nil {
 			return startFailed(err)
@@ -56,6 +59,8 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if err != nil {
 		return startFailed(err)
 	}
+
+	r.dataWatch.beginWatching(&r.assignment, r.m.cfg.Volumes)
 
 	spec := r.net.applyTo(r.assignment.spec)
 	spec.Binds, r.checks.binds, r.sharedVolumeOwners = binds, binds, r.assignment.ownersOfWritableVolumes()

@@ -48,6 +48,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.lease.trackInstance(nil)
 	r.flushData()
 	r.finishDumpLoad()
+	r.dataWatch.compare()
 	return workload.StopEnded{Exit: exit}
 }
 

@@ -278,35 +278,53 @@ func (mgr *Manager) DeleteRetainedData(ctx context.Context, id string) error {
 	return mgr.cfg.Removed.Delete(e)
 }
 
-// Expire deletes the entries of removed/ that have been kept for long enough and are not needed. On a full disk it deletes
-// at least the oldest, and reports whether it has freed space there. It is not a method, because a host without a mesh has
-// no Manager.
-func Expire(store *removed.Store, needed func(removed.Entry) bool, log *slog.Logger) (freedSpace bool) {
-	list := store.List()
-	full := len(list) > 0 && room.IsDiskFull(list[0].Path)
-	if len(expiredEntries(list, time.Now(), full)) == 0 {
-		return false
-	}
-	for _, e := range expiredEntries(slices.DeleteFunc(list, needed), time.Now(), full) {
-		log.Info("delete removed data", "path", e.Path, "kept_until", e.Until, "disk_full", full)
-		if err := store.Delete(e); err != nil {
-			log.Warn("delete removed data", "error", err)
-		} else {
-			freedSpace = full
-		}
-	}
-	return freedSpace
+// Expiry deletes the entries of removed/ when their time has come. It is no part of the Manager, because a host without a mesh
+// has none.
+type Expiry struct {
+	Store *removed.Store
+	// Needed reports whether an entry must stay beyond its time. Superseded reports whether the mesh has the same or newer data.
+	Needed, Superseded func(removed.Entry) bool
+	Deleted            func(e removed.Entry, early bool)
+	Logger             *slog.Logger
 }
 
-// expiredEntries returns the entries to delete from a list that is sorted oldest first. On a full disk
-// it returns at least the oldest.
-func expiredEntries(list []removed.Entry, now time.Time, full bool) []removed.Entry {
+// Run deletes the entries that have been kept for long enough. If there is none and the disk is full, it deletes the oldest entry
+// that is superseded. It returns whether it has freed space on a full disk, or else the entries that stay on a full disk.
+func (x Expiry) Run() (freedSpace bool, onFullDisk []removed.Entry) {
+	list := x.Store.List()
+	full := len(list) > 0 && room.IsDiskFull(list[0].Path)
+	if !full && (len(list) == 0 || list[0].Until.After(time.Now())) {
+		return false, nil
+	}
+
+	list, now := slices.DeleteFunc(list, x.Needed), time.Now()
+	for _, e := range expiredEntries(list, now, func(e removed.Entry) bool { return full && x.Superseded(e) }) {
+		if err := x.Store.Delete(e); err != nil {
+			x.Logger.Warn("delete removed data", "error", err)
+			continue
+		}
+		x.Logger.Info("deleted removed data", "path", e.Path, "kept_until", e.Until, "disk_full", full)
+		x.Deleted(e, e.Until.After(now))
+		freedSpace = full
+	}
+	if !full || freedSpace {
+		return freedSpace, nil
+	}
+	return false, list
+}
+
+// expiredEntries returns the entries to delete from a list that is sorted oldest first. If none has expired, it returns the oldest
+// that may go early.
+func expiredEntries(list []removed.Entry, now time.Time, mayGoEarly func(removed.Entry) bool) []removed.Entry {
 	n := 0
 	for n < len(list) && !list[n].Until.After(now) {
 		n++
 	}
-	if n == 0 && full && len(list) > 0 {
-		n = 1
+	if n > 0 {
+		return list[:n]
 	}
-	return list[:n]
+	if i := slices.IndexFunc(list, mayGoEarly); i >= 0 {
+		return list[i : i+1]
+	}
+	return nil
 }

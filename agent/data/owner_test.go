@@ -175,19 +175,31 @@ func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	}
 }
 
-func TestRemovedDataExpiresAtItsDeadlineOrEarlierOnAFullDisk(t *testing.T) {
+func TestRemovedDataExpiresAtItsDeadlineOrEarlierIfItMay(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	list := []removed.Entry{
 		{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now},
 		{App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)},
 	}
 	for _, c := range []struct {
-		list []removed.Entry
-		full bool
-		want int
-	}{{list, false, 2}, {list, true, 2}, {list[2:], false, 0}, {list[2:], true, 1}, {nil, true, 0}} {
-		if got := expiredEntries(c.list, now, c.full); len(got) != c.want {
-			t.Errorf("of %v, full %t: %v", c.list, c.full, got)
+		list        []removed.Entry
+		early, want string
+	}{{list, "", "ab"}, {list, "cd", "ab"}, {list[2:], "", ""}, {list[2:], "cd", "c"}, {list[2:], "d", "d"}, {nil, "a", ""}} {
+		got := ""
+		for _, e := range expiredEntries(c.list, now, func(e removed.Entry) bool { return strings.Contains(c.early, e.App) }) {
+			got += e.App
+		}
+		if got != c.want {
+			t.Errorf("of %v, with %q superseded: %q", c.list, c.early, got)
+		}
+	}
+}
+
+func TestOnlyAvailableDataWithAllItsWritesSupersedesKeptData(t *testing.T) {
+	const kept = topology.Lineage("1:1.5")
+	for present, want := range map[topology.Lineage]bool{"1:1.0": true, "1:1.5:2.0": true, "1:1.4:2.0": false, "3:3.0": false, "": false} {
+		if got := supersedes(topology.CopyData{Available: true, Lineage: present}, kept); got != want || supersedes(topology.CopyData{Lineage: present}, kept) {
+			t.Errorf("%q supersedes %q: %t", present, kept, got)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package planner
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -24,10 +25,15 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 		key := topology.CopyKey{App: a.Spec.Name, N: home.N}
 		data := topology.CopyData{Copy: key.String(), Host: home.Host, Stayed: home.Stayed, Moving: sb.dataTransferProgress(a, home), Number: home.Data.ID}
 		data.Lineage, data.Missing, data.RestoreFailed = sb.view.lineageOf(a, home), home.Checkpoint.Missing != "", home.RestoreFailed
+		if data.Missing {
+			data.MissingVolume = path.Base(home.Checkpoint.Missing.First())
+		}
+		data.Available = sb.view.isDataAvailable(home)
+		data.Stranded = sb.view.hostStoringData(&home) == nil && !a.MayStartWithoutData(home)
 		data.Bytes, data.Written = dataUsage(sb.view.hostStoringData(&home), key, home.Checkpoint)
 
 		if why := home.Checkpoint.Loss.Why; why != "" && !home.DataLossAcknowledged() && sb.view.obs.Now.Sub(time.UnixMilli(home.LossAt)) < showDataLossFor {
-			data.Loss = why
+			data.Loss, data.FoundOlder = why, home.FoundOlder
 			if st.State == topology.AppSteady && st.Why == "" {
 				st.Why = fmt.Sprintf("%s may have lost writes: %s", key, why)
 			}
@@ -41,7 +47,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 
 		sb.addMirrorStatus(a, home, &data, st)
 		sb.addRestoreCandidate(a, home, &data)
-		if !sb.view.isDataAvailable(home) {
+		if !data.Available {
 			known := sb.view.dataLossRemedies(a, home, "")
 			data.Unsaved, data.SavedOn = known.Empty && !known.HasSavedData(), known.Away
 		}

@@ -104,6 +104,8 @@ func (p *planner) decide() Decision {
 			p.transfers.plan(a)
 			continue
 		}
+		p.rollouts.holdRollbackAtChangedData(a)
+		p.rollouts.returnRefusedCopies(a)
 		if !a.frozen {
 			p.replacements.plan(a)
 			p.rollouts.resumeIfHealthy(a)

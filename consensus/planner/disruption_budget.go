@@ -108,7 +108,7 @@ func (c *copyPlan) isIgnoredByBudget() bool {
 // mayAssignCurrentVersion reports whether the rollout's limits let one more copy get the app's current version. c is nil for a
 // new copy. Otherwise it is a copy that is moving, and so already counts toward the limit.
 func (a *appPlan) mayAssignCurrentVersion(c *copyPlan) bool {
-	if a.awaitedJob != nil {
+	if a.awaitedJob != nil || a.halted && a.Rollout.Guarded {
 		return false
 	}
 	if a.Stable == "" || a.Stable == a.Version {

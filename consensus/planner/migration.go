@@ -2,7 +2,6 @@ package planner
 
 import (
 	"slices"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -47,17 +46,7 @@ func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 		st.Why += "; the app declares no backup"
 		return
 	}
-
-	if a.Spec.HasPeers() && st.Ready >= max(a.Spec.Quorum(), 1) || slices.ContainsFunc(a.Homes, a.BacksUpAnotherAppsData) {
-		return // suggest no restore: it would erase recent writes of a database that still works
+	if restore := a.restoreCommandBefore(failed, st); restore != "" {
+		st.Why += "; for the data from before the update, without the later writes, run " + restore
 	}
-
-	st.Why += "; for the data from before the update, without the later writes, run "
-	for _, h := range slices.Backward(a.History) {
-		if h.Version == failed && h.At > 0 {
-			st.Why += phrase.FormatCommand("backup", "restore", st.App, "--at", time.Unix(h.At, 0).UTC().Format(time.RFC3339))
-			return
-		}
-	}
-	st.Why += phrase.FormatCommand("backup", "list", st.App)
 }

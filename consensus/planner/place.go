@@ -179,6 +179,10 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 		if p.draft.reachedChangeLimit() {
 			return
 		}
+		if why := a.changedDataWaitReason(n); why != "" {
+			p.draft.recordUnplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
+			continue
+		}
 		rest := vacant[i+1:]
 		version := a.versionForNewCopy()
 		if ranks != nil && ranks.version != version {
@@ -292,7 +296,7 @@ func (p *placementPlanner) placeMissingPerHostCopies(a *appPlan) {
 		version := a.versionForNewCopy()
 		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
 		a.want++ // every eligible host adds to the desired count, even if the copy does not fit there
-		if why := h.refusal(need); why != "" {
+		if why := cmp.Or(a.changedDataWaitReason(number), h.refusal(need)); why != "" {
 			p.draft.recordUnplaced(need.key, "on "+h.Name+": "+why)
 			if !hasData {
 				next++

@@ -149,7 +149,7 @@ func TestRestoreDuringFaultsConverges(t *testing.T) {
 			s.excused[name] = true // a halted rollout may be tried again
 		}
 		s.heal()
-		for _, a := range saved.Apps() {
+		for _, a := range saved.ToRestoreCommand().Apps {
 			if got := s.App(a.Spec.Name); len(intent.Diff(intent.Intents{Apps: []intent.App{got.Spec}}, intent.Intents{Apps: []intent.App{a.Spec}})) > 0 &&
 				got.Rollout.Failed != a.Version {
 				s.mistake("%s: %+v, the backup has %+v", a.Spec.Name, got.Spec, a.Spec)

@@ -164,6 +164,9 @@ func (v *meshView) refusedRollbackText(a *appPlan) string {
 	if why := v.rollbackRefusal(a); why != "" {
 		return topology.Clip("; cannot " + why)
 	}
+	if c := a.copyWithChangedData(); c != nil {
+		return c.changedDataText()
+	}
 	return ""
 }
 
@@ -188,6 +191,7 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 		return
 	case a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold:
 		r.Reason = topology.Clip(r.Reason) + filesLeftByRollbackText(a.App)
+		r.Guarded = a.watchesData && a.guardsData() && slices.ContainsFunc(a.copies, (*copyPlan).runsAnotherProgram)
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Revert: true})
 	default:
 		r.Outcome, r.Waits = topology.OutcomeHeld, 0
@@ -269,7 +273,7 @@ func (p *rolloutPlanner) end(a *appPlan) {
 		return
 	}
 	r := a.Rollout
-	r.SmokeN, r.SmokeID, r.Waits = 0, 0, 0
+	r.SmokeN, r.SmokeID, r.Waits, r.Guarded = 0, 0, 0, false
 	if r.Outcome = topology.OutcomeDone; r.Failed != "" {
 		r.Outcome = topology.OutcomeRolledBack
 	}

@@ -54,6 +54,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		sb.addDataStatus(a, st)
 		a.addMigrationHint(st)
 		a.addFailedCopy(st)
+		a.addChangedDataHint(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]

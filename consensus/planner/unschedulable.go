@@ -104,6 +104,9 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 // versionAfterMove returns the version for a copy that moves outside a rollout. The copy keeps its version unless a
 // different one has since become the app's current, stable version.
 func (c *copyPlan) versionAfterMove() string {
+	if c.app.Rollout.Guarded && c.app.stableVersionHasData() { // the new host could not verify the data
+		return c.Version
+	}
 	if c.app.isRollingBack() || c.app.Stable == c.app.Version {
 		return c.app.Version
 	}

@@ -77,6 +77,7 @@ type appPlan struct {
 	frozen             bool        // an operator's freeze covers the app, so no automatic change begins
 	capacityWaitReason string      // why the rollout waits for capacity
 	neverFits          bool        // no host will ever have the capacity that the rollout waits for
+	watchesData        bool        // the mesh's level has topology.DataGuard
 	noSurgeCapacity    bool        // no host takes a needed surge copy
 	want               int         // the desired number of copies, without surge copies
 	minReady           int         // update.min_ready; 0 if the app's count is 0
@@ -240,6 +241,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		replacesLost: e.Spec.Disconnect.Policy != intent.DisconnectKeep,
 		programs:     v.obs.Programs,
 		lacks:        v.obs.Lacks,
+		watchesData:  v.state.FeatureLevel() >= topology.WriterLevel,
 	}
 
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.newVersionTrafficOf(a)

@@ -29,7 +29,9 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 		return reject(RejectInvalid, "record rollout of app %s: its reason is longer than %d bytes", c.App, MaxReason)
 	case c.Revert && !e.NewVersionNotYetStable():
 		return reject(RejectConflict, "revert app %s: it has no other version that was proved", c.App)
-	case c.Rollout == e.Rollout && !c.Flip && !c.Revert && !c.Wait && (c.Rollout.Outcome != OutcomeDone || e.Stable == e.Version):
+	case c.UndoRevert && (!e.Rollout.Guarded || e.Versions[e.Rollout.Failed].Name == ""):
+		return reject(RejectConflict, "undo the rollback of app %s: no guarded rollback is under way", c.App)
+	case c.Rollout == e.Rollout && !c.Flip && !c.Revert && !c.UndoRevert && !c.Wait && (c.Rollout.Outcome != OutcomeDone || e.Stable == e.Version):
 		return nil
 	}
 
@@ -40,7 +42,12 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 	switch {
 	case c.Revert:
 		next = next.revertedToStable(ed.tx.index, c.Rollout.Reason)
+		next.Rollout.Guarded = c.Rollout.Guarded
 		next.History = withHistoryOutcome(e.History, e.Version, OutcomeRolledBack, c.Rollout.Reason)
+		ed.homes.updateAfterSpecChange(&next, e.App)
+	case c.UndoRevert:
+		next = e.heldAtFailedVersion(ed.tx.index, c.Rollout.Reason)
+		next.History = withHistoryOutcome(e.History, next.Version, OutcomeHeld, c.Rollout.Reason)
 		ed.homes.updateAfterSpecChange(&next, e.App)
 	case c.Flip:
 		next.Stable = e.Version

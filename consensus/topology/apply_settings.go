@@ -33,8 +33,12 @@ func (ed *settingsEditor) raiseMeshLevel(c RaiseFeatureLevel) *Rejected {
 		if c.Level >= AccessLevel {
 			ed.tx.markAllHostsChanged() // hosts learn the mesh level from their assignments
 		}
+		reachesWriterLevel := ed.state.level < WriterLevel && c.Level >= WriterLevel
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
+			if reachesWriterLevel {
+				ed.tx.setApp(a.withoutStoredRollback())
+			}
 			ed.tx.updatePlacedCount(a.Spec.Name)
 		}
 	}

@@ -36,6 +36,8 @@ type Assignment struct {
 	// MayMigrate is set if the copy's first start may migrate data; see App.MayRunDataMigration. Only agents before
 	// WriterLevel read it, and then spare that start. It is always false below mesh level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
+	// Guard is zero below mesh level WriterLevel.
+	Guard DataGuard `json:"guard,omitzero"`
 }
 
 // HostAssignments is the part of the state that one host needs. Index is the log index at which that part last changed.
@@ -117,6 +119,9 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		assignment := app.assignmentFor(*p)
 		assignment.Borrowed, assignment.MayMigrate = s.volumesOwnedByOtherCopies(assignment), s.level >= LineageLevel && app.MayRunDataMigration(*p)
 		assignment.Surge = p.Surge && s.level >= WriterLevel
+		if s.level >= WriterLevel {
+			assignment.Guard = app.dataGuardFor(p.Version)
+		}
 		out.Assignments = append(out.Assignments, assignment)
 	}
 

@@ -74,11 +74,12 @@ func (ed *homeEditor) storeCheckpointsAndHistory(c StoreDataCheckpoints) {
 		if !ok {
 			continue
 		}
+		app, _ := ed.state.apps.Get([]byte(reported.Copy.App))
 		if reported.Checkpoint.Loss != h.Checkpoint.Loss {
 			h.LossAt = ed.tx.proposedAtMS
+			h.FoundOlder = ed.state.level >= WriterLevel && reported.Checkpoint.Missing == "" && !app.Spec.BeginsEmpty()
 		}
 		h.Checkpoint = reported.Checkpoint
-		app, _ := ed.state.apps.Get([]byte(reported.Copy.App))
 		ed.setHomes(app, app.withHome(h))
 		ed.tx.changedHosts[h.Host] = true
 	}

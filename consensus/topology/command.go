@@ -262,6 +262,8 @@ type SetRollout struct {
 	Flip bool `json:"flip,omitempty"`
 	// Revert aborts the rollout and returns the app to its stable version. Rollout.Reason says why.
 	Revert bool `json:"revert,omitempty"`
+	// UndoRevert ends a guarded rollback. The app returns to the version that has failed, and is held.
+	UndoRevert bool `json:"undo_revert,omitempty"`
 	// Wait records that the rollout begins to wait for free capacity.
 	Wait bool `json:"wait,omitempty"`
 }

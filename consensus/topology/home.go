@@ -25,6 +25,8 @@ type Home struct {
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	LossAt     int64      `json:"loss_at,omitempty"` // when the latest loss of writes was recorded, in Unix milliseconds
+	// FoundOlder is set if the latest loss is one of files that were older than the checkpoint, as after a restore of the disk.
+	FoundOlder bool `json:"found_older,omitempty"`
 	// DismissedLoss is the value that LossAt had when a user last dismissed the data loss warning. The warning is hidden
 	// while the two are equal.
 	DismissedLoss int64 `json:"dismissed_loss,omitempty"`
@@ -193,6 +195,7 @@ func (ed *homeEditor) recordDataHost(p Placement, relocation *DataRelocation) {
 		if moved {
 			h.Data, h.Holders, h.Requested = Data{ID: transfer.ID, Origin: DataMoved}, old.holdersAfterTransfer(host.Name, transfer), old.Requested
 			h.Checkpoint, h.LossAt, h.DismissedLoss, h.Began = old.Checkpoint, old.LossAt, old.DismissedLoss, old.Began
+			h.FoundOlder = old.FoundOlder
 			h.Checkpoint.Serial, h.Checkpoint.Nonce = 0, 0 // the new host has yet to put the data in place
 		} else {
 			h.Data.Origin, h.Older = DataEmpty, &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.proposedAtMS}

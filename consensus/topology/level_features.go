@@ -376,6 +376,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
 		"topology.Command.StageRestore", "topology.Restore.Part", "topology.stateSnapshot.StagedRestore",
 	}},
+	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "topology.SetRollout.UndoRevert", "topology.Home.FoundOlder"}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

@@ -31,6 +31,8 @@ type Rollout struct {
 	// none.
 	SmokeN  int    `json:"smoke_n,omitempty"`
 	SmokeID uint64 `json:"smoke_id,omitempty"`
+	// Guarded is set for an automatic rollback that must not start the stable version on changed data; see DataGuard.
+	Guarded bool `json:"guarded,omitempty"`
 	// Dismissed is set once a user has dismissed the notice about this rollback.
 	Dismissed bool `json:"dismissed,omitempty"`
 }

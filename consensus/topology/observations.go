@@ -216,6 +216,8 @@ type CopyObs struct {
 	Spared bool `json:"-"`
 	// SlowStart is true if such a copy has failed its health checks too often. Agents before WriterLevel report only this.
 	SlowStart bool `json:"-"`
+	// DataChanged is true if a version that DataGuard.Watch covers may have changed the copy's data.
+	DataChanged bool `json:"-"`
 	// Selected lists the role-based ports whose traffic this copy gets, for example because a health check found it to be
 	// the database primary. It is empty unless the copy is ready.
 	Selected Selection `json:"-"`

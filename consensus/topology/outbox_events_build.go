@@ -370,6 +370,8 @@ func (eb *eventBuilder) recordRollout(c SetRollout) {
 
 	switch {
 	case c.Revert:
+	case c.UndoRevert:
+		emit(RolloutHeld, old.Failed, "", current.Reason)
 	case current.Outcome == OutcomeHeld:
 		emit(RolloutHeld, current.Version, "", current.Reason)
 	case current.Outcome == OutcomeRolledBack:

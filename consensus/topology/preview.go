@@ -242,7 +242,7 @@ func Changes(s *State, put PutIntents) []intent.Change {
 		}
 		return named[KeyOf(d.kind, d.name)] || put.Prune && put.Set != "" && d.set == put.Set
 	})
-	return append(intent.Diff(old, put.Intents), secretChanges(s, put)...)
+	return append(s.diff(old, put.Intents), secretChanges(s, put)...)
 }
 
 // Refusals returns the apps of an apply that the policies would reject, in declared

@@ -30,6 +30,7 @@ func (s *State) FillInComputedFields(c Command) Command {
 }
 
 func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
+	put.Intents = s.withStoredRollback(put.Intents)
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)

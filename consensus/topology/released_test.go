@@ -26,10 +26,10 @@ func TestReplayedCommandsMatchTheEarlierRelease(t *testing.T) {
 		h := declarer{World: NewWorld(t), Rand: rand.New(rand.NewPCG(seed, 0)), sum: sha256.New()}
 		h.Must(Command{SetLevel: &RaiseFeatureLevel{Level: 7}})
 		h.Must(Command{PutSecret: &PutSecret{Name: "a", Value: SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}}})
-		saved := h.State.ToRestoreCommand()
+		saved := h.save()
 		for range 60 {
 			if h.step(saved); h.IntN(10) == 0 {
-				saved = h.State.ToRestoreCommand()
+				saved = h.save()
 			}
 		}
 		got = append(got, fmt.Sprintf("%d: %d changed, %d rejected, %.8x", seed, h.changed, h.rejected, h.sum.Sum(nil)))
@@ -56,6 +56,13 @@ type declarer struct {
 	*rand.Rand
 	sum               hash.Hash
 	changed, rejected int
+}
+
+// save returns the restore that the earlier release proposes, whose apps are as they were stored.
+func (h *declarer) save() Restore {
+	saved := h.State.ToRestoreCommand()
+	saved.Apps = h.State.Apps()
+	return saved
 }
 
 func (h *declarer) pick(list ...string) string { return list[h.IntN(len(list))] }
@@ -90,7 +97,7 @@ func (h *declarer) intents() (in intent.Intents) {
 			in.Ingress = &intent.Ingress{Email: variant}
 		}
 	}
-	return in.Normalize()
+	return h.State.FillInComputedFields(Command{PutIntents: &PutIntents{Intents: in.Normalize()}}).PutIntents.Intents
 }
 
 func (h *declarer) note(values ...any) {

@@ -47,7 +47,7 @@ type Restore struct {
 // ToRestoreCommand returns the command that takes a mesh back to s.
 func (s *State) ToRestoreCommand() Restore {
 	return Restore{
-		MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(),
+		MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.appsToRestore(), Placements: s.Placements(),
 		Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.RuleRollouts(), Secrets: s.secrets.All(),
 		Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom(),
@@ -115,7 +115,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 			d.addTo(&saved)
 		}
 	}
-	return append(intent.Diff(s.DeclarationsInSet(""), saved), programChanges(s, c.Programs)...)
+	return append(s.diff(s.DeclarationsInSet(""), saved), programChanges(s, c.Programs)...)
 }
 
 // restorer applies a Restore command, using the same editors as an ordinary apply.

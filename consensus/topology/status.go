@@ -59,6 +59,9 @@ type AppStatus struct {
 	// Migrated is set while the version restored by a rollback fails too, possibly because the failed version
 	// (Rollout.Failed) has migrated the data.
 	Migrated bool `json:"migrated,omitempty"`
+	// ChangedData names the ways on for an update that is held, and whose failed version may have changed the data. Why ends
+	// with this text.
+	ChangedData string `json:"changed_data,omitempty"`
 	// Ahead is set after this app was rolled back. It lists the other apps of the same apply that keep their new
 	// versions.
 	Ahead []string `json:"ahead,omitempty"`
@@ -357,10 +360,18 @@ type CopyData struct {
 	RestoreFailed bool `json:"restore_failed,omitempty"`
 	// Loss is why the copy may have lost writes in the last 7 days.
 	Loss string `json:"loss,omitempty"`
+	// FoundOlder is set with Loss if the host has found older files than the copy had, which no command or setting explains.
+	FoundOlder bool `json:"found_older,omitempty"`
 	// Number is an id that changes when the copy's data is replaced or moves to another host.
 	Number  uint64  `json:"number,omitempty"`
 	Lineage Lineage `json:"lineage,omitempty"`
 	Missing bool    `json:"missing,omitempty"` // a volume is gone from its host
+	// MissingVolume names the first volume that is gone.
+	MissingVolume string `json:"missing_volume,omitempty"`
+	// Stranded is set if the host with the data was removed, and the copy cannot start without that data.
+	Stranded bool `json:"stranded,omitempty"`
+	// Available is set if the host with the data is alive, and no volume is gone.
+	Available bool `json:"available,omitempty"`
 	// Kept suggests kept data that could help to recover this copy. It is set if
 	// the copy's data is missing or unreachable, or if the directory may hold writes that the copy has lost.
 	Kept *KeptData `json:"kept,omitempty"`

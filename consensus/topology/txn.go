@@ -77,6 +77,9 @@ func (t *txn) setApp(a App) {
 	t.changedApps[a.Spec.Name] = true
 	t.changed = true
 
+	if old != nil && t.state.level >= WriterLevel {
+		t.markChangedDataGuards(old.App, a)
+	}
 	if old == nil || t.state.level < LineageLevel || !old.Spec.WritesData() && !a.Spec.WritesData() {
 		return
 	}

@@ -178,6 +178,9 @@ func TestDataDirRestoredFromAnOldBackupWarnsOfLostWrites(t *testing.T) {
 		}
 		home.Start()
 		awaitWhy(m, "db/0 may have lost writes: the files of "+home.Name+" were older")
+		typeCommand(m, 1, "db/0 has older data than it had", "status", "--check")
+		typeCommand(m, 0, "", "dismiss", "db")
+		typeCommand(m, 0, "", "status", "--check")
 	})
 }
 

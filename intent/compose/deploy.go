@@ -122,10 +122,11 @@ func readUpdateMonitorPeriod(s *service, n *model.Node) {
 func readFailureAction(s *service, n *model.Node) {
 	switch n.Text {
 	case "rollback":
+		s.app.Update.OnFailure = intent.OnFailureRollback
 	case "pause":
 		s.app.Update.OnFailure = intent.OnFailureHold
 	default:
-		s.note(n.Pos, "failure_action %s is left out: a failed update is rolled back", quote(n.Text))
+		s.note(n.Pos, "failure_action %s is left out: a failed update is rolled back, or held if it has changed data", quote(n.Text))
 	}
 }
 

@@ -51,3 +51,12 @@ func TestContainerNameDoesNotForceStopFirstOnADeployedService(t *testing.T) {
 		}
 	}
 }
+
+func TestFailureActionRollbackDiffersFromTheDefault(t *testing.T) {
+	for keys, want := range map[string]string{"parallelism: 1": "", "failure_action: rollback": intent.OnFailureRollback} {
+		app := must(t, "services: {a: {image: x, deploy: {update_config: {"+keys+"}}}}", Options{}).Intents.Apps[0]
+		if got := app.WithDefaults().Update.OnFailure; got != want {
+			t.Errorf("%s: on_failure is %q", keys, got)
+		}
+	}
+}

@@ -67,7 +67,7 @@ func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 // findCopyTroubles reports an app whose rollout has failed or that lacks ready copies. If another app that it depends on is
 // down, the findings name that app as the likely cause.
 func (f troubleFinder) findCopyTroubles(st topology.AppStatus) []finding {
-	all := f.findRolloutAndCopyFailures(st)
+	all := f.withMissingData(st, f.findRolloutAndCopyFailures(st))
 	for i, t := range all {
 		if t.kind != RolledBack {
 			all[i] = f.withDependencyCause(st, t)
@@ -82,6 +82,11 @@ func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []
 	failure, failed := FailureOf(st)
 	if failed && st.State == topology.AppHeld && DataOf(st, failure.Copy).Missing {
 		return []finding{f.describeHaltForMissingData(st, failure)}
+	}
+	if failed && st.ChangedData != "" {
+		t := f.describeFailedVersion(st, failure)
+		t.kind, t.remedy, t.why = DataChanged, nil, phrase.JoinSentences(t.why, phrase.FormatAsSentence(st.ChangedData))
+		return []finding{t}
 	}
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
@@ -107,13 +112,8 @@ func (f troubleFinder) describeHaltForMissingData(st topology.AppStatus, failure
 	}
 
 	// The reason has the whole path, and then the remedies that the copy's host knows of.
-	reason := failure.Reason
-	if t.remedy = f.remedyForData(st, DataOf(st, failure.Copy)); t.remedy != nil {
-		reason, _, _ = strings.Cut(reason, ";")
-	} else {
-		t.remedy = newRemedy("See all ways to start it:", "status", st.App)
-	}
-	t.why = phrase.FormatAsSentence(reason)
+	reason, _, _ := strings.Cut(failure.Reason, ";")
+	t.why, t.remedy = phrase.FormatAsSentence(reason), f.remedyForMissingData(st, DataOf(st, failure.Copy))
 	return t
 }
 

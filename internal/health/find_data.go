@@ -116,6 +116,9 @@ func (f troubleFinder) describeFailedTestRestore(d topology.CopyData) finding {
 
 func describeLostWrites(app string, d topology.CopyData) finding {
 	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.FormatAsSentence(d.Loss)}
+	if d.FoundOlder {
+		t.kind = DataOlder
+	}
 	// Point the user to the backups. The last one made before the writes were lost is never pruned by the retention policy.
 	if d.Backup != nil {
 		t.why += " An earlier backup may have the writes (" + phrase.FormatCommand("backup", "list", app) + ")."

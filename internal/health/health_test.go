@@ -144,10 +144,11 @@ func TestRestartThatFindsNoDataAdvisesTheMirrorOnce(t *testing.T) {
 	web.State, web.FailedCopy = topology.AppHeld, "web/0"
 	web.Rollout = topology.Rollout{Outcome: topology.OutcomeHeld, Reason: "web/0 on h1: its data is missing; to start from its mirror: " + restore}
 	web.Data[0].Missing, web.Data[0].Mirror.Host, web.Data[0].Mirror.Taken = true, "h3", now.Add(-time.Minute)
+	web.Data[0].MissingVolume = "data"
 
-	expect(t, outline(in), "warning app-short")
+	expect(t, outline(in), "critical data-missing")
 	got := Diagnose(in, now).Troubles[0]
-	expect(t, got.Why, "web/0 on h1: its data is missing.")
+	expect(t, got.Why, "The directory data of web/0 is gone from host h1.")
 	expect(t, got.Command, restore)
 }
 

@@ -25,6 +25,7 @@ const (
 	HostSilent      Kind = "host-silent"
 	HostDisk        Kind = "host-disk"
 	HostDiskLow     Kind = "host-disk-low"
+	HostKeptData    Kind = "host-kept-data"
 	HostIdentity    Kind = "host-identity"
 	HostCertificate Kind = "host-certificate"
 	HostClock       Kind = "host-clock"
@@ -48,6 +49,7 @@ const (
 	AppShort        Kind = "app-short"
 	AppAstray       Kind = "app-not-as-declared"
 	VersionHeld     Kind = "version-held"
+	DataChanged     Kind = "data-changed"
 	VersionWaits    Kind = "version-waits"
 	SlowStart       Kind = "slow-start"
 	RollingBack     Kind = "rolling-back"
@@ -71,6 +73,8 @@ const (
 	AppCertificate     Kind = "app-certificate"
 
 	DataDisk       Kind = "data-disk"
+	DataMissing    Kind = "data-missing"
+	DataOlder      Kind = "data-older"
 	MirrorLate     Kind = "mirror-late"
 	MirrorShort    Kind = "mirror-short"
 	MirrorPause    Kind = "mirror-pause"
@@ -183,6 +187,7 @@ var Table = []TroubleDefinition{
 		Text: hostsSubject + "{does|do} not report.", Advice: seeWhyAdvice, Command: "why {name}",
 	},
 	{Kind: HostDisk, Level: Warning, Note: true, Text: hostsSubject + "cannot write to {its disk|their disks}."},
+	{Kind: HostKeptData, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{keeps|keep} data on a full disk."},
 	{Kind: HostIdentity, Level: Warning, Note: true, Text: hostsSubject + "{shares its|share their} identity with another machine."},
 	{Kind: HostCertificate, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a problem with a certificate or a key."},
 	{Kind: HostClock, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a wrong clock."},
@@ -243,6 +248,11 @@ var Table = []TroubleDefinition{
 	{
 		Kind: NoneSelected, Level: Critical, Delay: switchoverDelay, Causes: appFailureCauses, Text: "No copy of {app} is selected for {port|ports} {names}.",
 		Advice: "See why no copy takes the role:", Command: "logs {app}",
+	},
+	{
+		Kind: DataChanged, Level: Critical, Key: appKey,
+		Text:   "Version {version} of {app} failed, may have changed its data, and is held; {N of M copies are ready}.",
+		Advice: "First read its output:", Command: "logs {app} --version {version}",
 	},
 	{
 		Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.",
@@ -318,6 +328,11 @@ var Table = []TroubleDefinition{
 		Advice: "The rollout of the new one has failed, or waits. See why:", Command: "why {app}",
 	},
 
+	{Kind: DataMissing, Level: Critical, Text: "The data of {names} is missing.", Advice: "See the ways to get it back:", Command: "status {app}"},
+	{
+		Kind: DataOlder, Level: Critical, Text: "{copy} has older data than it had.",
+		Advice: "Check its data. Then dismiss this trouble:", Command: "dismiss {app}",
+	},
 	{
 		Kind: DataDisk, Level: Critical, Causes: []Kind{HostDisk}, Text: "{names} cannot write {its|their} data.",
 		Advice: "Repair the disk. If it is beyond repair, turn the host off; status then names the ways to start from a mirror or a backup.",

@@ -99,6 +99,10 @@ func (f troubleFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStat
 			if r := f.remedyForData(d.owner, d.CopyData); r != nil {
 				return r
 			}
+			if d.Missing && c.State == topology.CopyFailed && progress == nil {
+				progress = f.remedyForMissingData(d.owner, d.CopyData)
+				continue
+			}
 			waitsForUser = true
 		case d.Moving.From != "":
 			progress = newRemedy("It gets its data on "+d.Moving.To+". The progress:", "status", st.App)

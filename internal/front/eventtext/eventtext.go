@@ -53,6 +53,7 @@ var phrases = map[string]string{
 	"app.deselected":      "${it} on ${here} is no longer selected for port ${port}",
 	"app.after_timeout":   "${it} starts on ${here} without waiting longer for ${apps}",
 	"app.files_kept":      "${it} keeps its own ${files} in the volume ${volume}, although the source has changed",
+	"app.data_deleted":    "The kept data of ${it} in ${path} on ${here} was deleted",
 	"app.data_removed":    "The data of ${it} was set aside in ${path} on ${here}",
 	"app.scratch_dropped": "${it} lost ${bytes} bytes of scratch files on ${here}, most of them in ${dir} (${cause})",
 	"app.exec":            "${by} ran a command beside ${it}: ${command}",

@@ -162,6 +162,13 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		web.State = topology.AppDegraded
 	case health.VersionHeld:
 		web.State, web.Rollout = topology.AppHeld, topology.Rollout{Reason: "exit 1", Outcome: topology.OutcomeHeld}
+	case health.DataChanged:
+		web.State, web.Rollout = topology.AppHeld, topology.Rollout{Reason: "exit 1", Outcome: topology.OutcomeHeld}
+		web.ChangedData = "to go forward, fix the cause and apply again"
+	case health.DataMissing:
+		data.Missing, data.MissingVolume = true, "data"
+	case health.DataOlder:
+		data.Loss, data.FoundOlder = "the files of h1 were older than the mesh's record", true
 	case health.VersionWaits:
 		web.State, web.AwaitedJob = topology.AppHeld, "migrate"
 	case health.SlowStart:
