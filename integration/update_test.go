@@ -53,3 +53,26 @@ func TestDrainingCopiesLoseNoRequest(t *testing.T) {
 	h.Must("apply", release("2"))
 	client.judge(t, "update", nil)
 }
+
+// A real start leaves the files of a volume as they are, so only the program's own writes forbid a rollback.
+func TestFailedMigrationIsHeldAndAnIdleFailureIsRolledBack(t *testing.T) {
+	r := rig.New(t, 1)
+	r.Start()
+	h := r.Hosts[0]
+	release := func(script string) string {
+		return h.File("db.hcl", fmt.Sprintf("app \"db\" {\nvolume \"data\" {}\nrun { command = [\"/bin/sh\", \"-c\", %q] }\n"+
+			"restart { limit = 1 }\nupdate { healthy_for = \"1s\" }\n}\n", "cd $STATE_DIR; "+script))
+	}
+	h.Must("apply", release("echo old >> rows; exec sleep 1000"))
+	if _, stderr, code := h.CLI("apply", release("cat rows; exit 1")); code != 1 || !strings.Contains(stderr, "was rolled back") {
+		t.Errorf("a version that only reads: %d, %s", code, stderr)
+	}
+	if _, stderr, code := h.CLI("apply", release("echo new > rows; exit 1")); code != 1 || !strings.Contains(stderr, "db is held") {
+		t.Errorf("a version that migrates: %d, %s", code, stderr)
+	}
+
+	h.Must("rollback", "db")
+	if got := strings.Fields(h.Must("exec", "db/0", "--", "/bin/sh", "-c", "cat $STATE_DIR/rows")); strings.Join(got, " ") != "new old" {
+		t.Errorf("the rows are %q", got)
+	}
+}
