@@ -59,11 +59,12 @@ func (h *history) heal() {
 	}
 }
 
-// dismissFailedRestores follows the advice of each warning that a restore has failed.
+// dismissFailedRestores follows the advice of each warning that a restore has failed, and of each trouble of older data
+// that a fault explains.
 func (h *history) dismissFailedRestores() {
 	must(h.t, h.status())
 	for _, st := range h.seen {
-		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.RestoreFailed }) {
+		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.RestoreFailed || d.FoundOlder && h.hadFault(diskRollback) }) {
 			must(h.t, h.dismiss(st.App))
 		}
 	}
