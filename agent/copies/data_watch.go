@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/treesum"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -17,6 +18,9 @@ const (
 	// The pause between two comparisons of watched data is at least compareEvery, and compareTimeShare times as long as the last.
 	compareEvery     = 2 * time.Second
 	compareTimeShare = 20
+
+	// maxWatchedEntries limits the files and directories that one comparison covers. An update waits for it.
+	maxWatchedEntries = 100_000
 )
 
 // dataWatch carries out a copy's topology.DataGuard. It belongs to the copy's runner.
@@ -70,7 +74,7 @@ func (w *dataWatch) beginWatching(a *copyAssignment, volumes Volumes) {
 		return
 	}
 	if roots := a.dataRoots(volumes); w.baseline == nil {
-		fingerprint, err := fingerprintFiles(roots)
+		fingerprint, err := treesum.Of(roots, maxWatchedEntries)
 		w.setBaseline(dataBaseline{Roots: roots, Fingerprint: fingerprint, Unknown: err != nil})
 	} else if !w.baseline.Unknown && !slices.Equal(roots, w.baseline.Roots) {
 		w.setBaseline(dataBaseline{Unknown: true})
@@ -100,7 +104,7 @@ func (w *dataWatch) compare() {
 	}
 	begun := time.Now()
 	if w.changed = w.baseline.Unknown; !w.changed {
-		fingerprint, err := fingerprintFiles(w.baseline.Roots)
+		fingerprint, err := treesum.Of(w.baseline.Roots, maxWatchedEntries)
 		w.changed = err != nil || fingerprint != w.baseline.Fingerprint
 	}
 	if !w.changed {

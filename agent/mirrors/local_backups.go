@@ -4,12 +4,12 @@ package mirrors
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/lib/treesum"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
@@ -237,12 +238,12 @@ func backUpVolumeFiles(
 	}
 
 	b.Dir, b.InUse, b.OnDisk = src.Dir, true, src.Bytes
-	var before [sha256.Size]byte
+	databaseWasWritten := func() bool { return false }
 	if database != "" {
-		before = fingerprintFiles(ctx, src.Dir, assignment.Volumes)
+		databaseWasWritten = watchForWrites(src.Dir, assignment.Volumes)
 	}
 	snapshot, err := repo.Backup(ctx, b)
-	if err == nil && database != "" && fingerprintFiles(ctx, src.Dir, assignment.Volumes) != before {
+	if err == nil && databaseWasWritten() {
 		// The snapshot stays, because it may be all that the app has.
 		err = fmt.Errorf("it may be wrong, because %s belongs to a database, and files were written meanwhile; "+
 			"declare a dump, or remove backup.files to back up a mirror", textfile.OneLine(database))
@@ -255,26 +256,17 @@ func backUpVolumeFiles(
 	return made, err
 }
 
-// fingerprintFiles returns a checksum that changes if a file of the volumes is written, created or removed.
-func fingerprintFiles(ctx context.Context, tree string, volumes []string) (sum [sha256.Size]byte) {
-	root, err := os.OpenRoot(tree)
-	if err != nil {
-		return sum
-	}
-	defer root.Close()
-
-	hash := sha256.New()
+// watchForWrites returns a function that reports whether a file of the volumes may have been written, created or removed since.
+func watchForWrites(tree string, volumes []string) (written func() bool) {
+	var roots []string
 	for _, volume := range volumes {
-		_ = fs.WalkDir(root.FS(), volume, func(path string, entry fs.DirEntry, err error) error {
-			if err == nil {
-				if info, err := entry.Info(); err == nil {
-					fmt.Fprintln(hash, path, info.Size(), info.ModTime().UnixNano())
-				}
-			}
-			return ctx.Err() // restic reports an entry that cannot be read
-		})
+		roots = append(roots, filepath.Join(tree, volume))
 	}
-	return [sha256.Size]byte(hash.Sum(nil))
+	before, errBefore := treesum.Of(roots, math.MaxInt)
+	return func() bool {
+		after, err := treesum.Of(roots, math.MaxInt)
+		return errBefore != nil || err != nil || after != before
+	}
 }
 
 // databaseFile matches names that only the files of databases have.

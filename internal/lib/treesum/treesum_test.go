@@ -1,4 +1,4 @@
-package copies
+package treesum
 
 import (
 	"errors"
@@ -26,9 +26,9 @@ func TestFingerprintChangesWithTheFilesOnly(t *testing.T) {
 		top := t.TempDir()
 		roots, row := []string{top, filepath.Join(top, "inner"), filepath.Join(top, "absent")}, filepath.Join(top, "inner", "row")
 		err := errors.Join(os.Mkdir(roots[1], 0o700), os.WriteFile(row, []byte("1"), 0o600), os.Chtimes(row, time.Time{}, time.Unix(1e9, 0)))
-		before, errBefore := fingerprintFiles(roots)
+		before, errBefore := Of(roots, 100)
 		errChange := c.change(row)
-		after, errAfter := fingerprintFiles(roots)
+		after, errAfter := Of(roots, 100)
 		if err := errors.Join(err, errBefore, errChange, errAfter); err != nil || (before != after) != c.differs {
 			t.Errorf("%s: %q became %q: %v", name, before, after, err)
 		}

@@ -1,4 +1,5 @@
-package copies
+// Package treesum detects changes to trees of files from their metadata.
+package treesum
 
 import (
 	"crypto/sha256"
@@ -14,14 +15,12 @@ import (
 	"syscall"
 )
 
-// maxFingerprintEntries limits the files and directories that one fingerprint covers. An update waits for it.
-const maxFingerprintEntries = 100_000
-
 var errTooManyFiles = errors.New("too many files")
 
-// fingerprintFiles returns a hash of the path, inode, mode, size and modification time of each file and symbolic link at or
+// Of returns a hash of the path, inode, mode, size and modification time of each file and symbolic link at or
 // below the roots, or "" if there is none. It reads no file, and follows no link. Directories, sockets and devices hold no data.
-func fingerprintFiles(roots []string) (string, error) {
+// It fails if the trees have more than maxEntries files and directories.
+func Of(roots []string, maxEntries int) (string, error) {
 	var sum [sha256.Size]byte
 	entries := 0
 	for paths := slices.Clone(roots); len(paths) > 0; {
@@ -34,7 +33,7 @@ func fingerprintFiles(roots []string) (string, error) {
 		case err != nil:
 			return "", err
 		case info.IsDir():
-			names, err := readNames(path, maxFingerprintEntries-entries)
+			names, err := readNames(path, maxEntries-entries)
 			if err != nil {
 				return "", err
 			}
