@@ -90,10 +90,11 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 		return "its files could not be copied to " + transfer.To + ": " + progress.Why, true
 	}
 
-	version := c.Version
+	version := c.Version // the stable version must not take over the files of an unproved program by a move
 	if a.IsJob() && a.Job.Active() {
 		version = a.Job.Run.Version
-	} else if c.Leaving != "" && !a.IsJob() && a.mayAssignCurrentVersion(c) && target.accepts(a.placementRequestToFollowFiles(c, a.Version)) {
+	} else if c.Leaving != "" && !a.IsJob() && !c.runsAnotherProgram() && a.mayAssignCurrentVersion(c) &&
+		target.accepts(a.placementRequestToFollowFiles(c, a.Version)) {
 		version = a.Version
 	}
 	n := a.placementRequestToFollowFiles(c, version)
