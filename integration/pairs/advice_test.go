@@ -232,7 +232,7 @@ var excusedAdvice = map[string][]health.Kind{
 	},
 	"it undoes a command of the user":                {health.LivePaused, health.NeedsStopped, health.MaintenanceStopped},
 	"it only follows the maintenance that runs":      {health.Maintenance},
-	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost},
+	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost, health.MountHome},
 	"the case of lost writes follows that command":   {health.DataOlder},
 	"it ends a run of a job, and no history has one": {health.JobHangs},
 }

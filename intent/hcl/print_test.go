@@ -63,9 +63,10 @@ const all = `app "shop-front" {
     writable = true
   }
   mount "/music" {
-    host      = "/srv/music"
-    read_only = true
-    optional  = true
+    host              = "/srv/music"
+    read_only         = true
+    optional          = true
+    same_on_all_hosts = true
   }
   volume "site" {
     path   = "/site"
