@@ -40,6 +40,7 @@ func writeRows(t *testing.T, k *Manager, clearDir func() error) error {
 		t.Fatal(err)
 	}
 	k.cfg.Earlier = func(workload.CopyID, uint64, func() error) error { return clearDir() }
+	k.cfg.Retired = func(workload.CopyID, func() error) error { return nil }
 	return k.WriteFiles(t.Context(), workload.CopyID{App: "db"}, "state", &stream)
 }
 

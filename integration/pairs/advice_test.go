@@ -279,7 +279,8 @@ func TestEveryRemedyInTheSourceIsTestedOrExempt(t *testing.T) {
 				continue
 			}
 			found++
-			if command := strings.Trim(types.ExprString(call.Args[1]), `"`); !slices.Contains(known, command) {
+			word := func(i int) string { return strings.Trim(types.ExprString(call.Args[min(i, len(call.Args)-1)]), `"`) }
+			if command := word(1); !slices.Contains(known, command) && !slices.Contains(readingCommands, command+" "+word(2)) {
 				t.Errorf("no test follows the advice to %s in %s; follow or excuse it, and add it to detectorAdvice", command, filepath.Base(path))
 			}
 		}

@@ -185,8 +185,7 @@ func TestDataMoveSurvivesHostFaults(t *testing.T) {
 	}
 }
 
-// TestPlanWarnsOfDataOutsideVolumes: a plan that changes an app with much data and no volume names
-// the data, and so does a move.
+// Much data in the STATE_DIR of an app without a volume is named only where it would stay behind.
 func TestPlanWarnsOfDataOutsideVolumes(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -201,24 +200,33 @@ func TestPlanWarnsOfDataOutsideVolumes(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "rows"), make([]byte, 2*topology.MuchData), 0o644)); err != nil {
 			t.Fatal(err)
 		}
-		awaitPlan := func(warnings int) {
+		awaitPlan := func(warnings int, req api.ApplyRequest) {
 			m.Await(time.Minute, fmt.Sprintf("a plan with %d warnings", warnings), func(ctx context.Context) error {
 				var p topology.Preview
-				err := from.Post(ctx, "/v1/plan", nil, api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{db}}}, &p)
+				err := from.Post(ctx, "/v1/plan", nil, req, &p)
 				if err == nil && len(p.Left) != warnings {
 					return fmt.Errorf("left: %+v", p.Left)
 				}
 				return err
 			})
 		}
+		awaitPlan(1, api.ApplyRequest{Lose: []string{from.Name}})
+		awaitPlan(0, api.ApplyRequest{Drain: []string{from.Name}})
 		db.Run.Env = map[string]string{"V": "2"}
-		awaitPlan(1)
-		db.Volumes = map[string]intent.Volume{"data": {}}
-		awaitPlan(0)
+		awaitPlan(0, api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{db}}})
 		var moved api.MoveResponse
-		err := from.Post(t.Context(), "/v1/apps/db/move", nil, api.MoveRequest{Host: to.Name}, &moved)
+		err := from.Post(t.Context(), "/v1/apps/db/move", nil, api.MoveRequest{Host: to.Name, Empty: true}, &moved)
 		if err != nil || len(moved.Left) != 1 || moved.Left[0].Host != from.Name {
 			t.Errorf("move: %+v, %v", moved, err)
+		}
+		m.Await(time.Minute, "db on "+to.Name, func(context.Context) error {
+			if run := m.History().Running("db"); len(run) != 1 || run[0].Host != to.Name {
+				return fmt.Errorf("it runs as %v", run)
+			}
+			return nil
+		})
+		if _, err := os.Stat(filepath.Join(dir, "rows")); err != nil {
+			t.Errorf("move --empty has not left the files where they were: %v", err)
 		}
 	})
 }

@@ -45,7 +45,7 @@ func TestRunBlockSettingsAreParsedAndPrinted(t *testing.T) {
 	}
 }
 
-func TestRestartLimitOfZeroIsParsedForJobs(t *testing.T) {
+func TestRestartLimitOfZeroIsParsedForJobsAndServices(t *testing.T) {
 	const app = "app \"a\" {\nrun { command = [\"a\"] }\nrestart { limit = 0 }\n"
 	in, err := Parse("a.hcl", []byte(app+"schedule = \"@every 1d\"\n}"))
 	if err != nil || !in.Apps[0].Restart.Never || in.Apps[0].Schedule != "@every 24h" {
@@ -54,8 +54,8 @@ func TestRestartLimitOfZeroIsParsedForJobs(t *testing.T) {
 	if text, err := Print(in); err != nil || !strings.Contains(string(text), "limit = 0") {
 		t.Errorf("printed %s, %v", text, err)
 	}
-	if _, err := Parse("a.hcl", []byte(app+"}")); err == nil || !strings.Contains(err.Error(), "add once = true") {
-		t.Errorf("a service: %v", err)
+	if in, err := Parse("a.hcl", []byte(app+"}")); err != nil || !in.Apps[0].RunsOnce() {
+		t.Errorf("a service: %+v, %v", in, err)
 	}
 }
 
