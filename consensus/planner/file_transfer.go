@@ -106,7 +106,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	case !c.Stopped: // movePlanner stops the copy
 	case c.Leaving == "" && !a.IsJob(): // a user has stopped the copy, and must not start it during the last pass
 		next := c.Placement
-		next.Leaving = topology.Clip(cmp.Or(leaveReason, "it moves to host "+transfer.To))
+		next.Leaving, next.Tried = topology.Clip(cmp.Or(leaveReason, "it moves to host "+transfer.To)), nil
 		p.draft.updatePlacement(a, c, next, "")
 	case !c.isConfirmedStopped() && !sourceLost || c.singletonCouldStillBeRunning():
 	case !transfer.Final:
@@ -142,7 +142,7 @@ func (p *jobPlanner) moveFilesOfIdleJob(a *appPlan, c *copyPlan) bool {
 // placementRequestToFollowFiles returns a leaving copy's requirements for the host that has received its files.
 func (a *appPlan) placementRequestToFollowFiles(c *copyPlan, version string) *placementRequest {
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
-	if n.moving = true; version == c.Version {
+	if n.moving = true; version == c.Version && c.Leaving != "" { // until then, Tried is that of an earlier move
 		n.avoidHosts = c.Tried
 	}
 	return n

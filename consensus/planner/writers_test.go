@@ -356,6 +356,27 @@ func TestPlannedMovesTakeTheFilesOfACopyAlong(t *testing.T) {
 	}
 }
 
+// The mesh remembers the host that a copy was evicted from. That must not abort each transfer of a later move to that host.
+func TestFilesCanReturnToTheHostOfAnEviction(t *testing.T) {
+	for _, shape := range []string{"plain", "singleton"} {
+		for _, stopped := range []bool{false, true} {
+			w := newWriterWorld(t, StorageLocal, true, fileWriters()[shape]...)
+			first := w.hostOf("db")
+			if err := w.Evict(first, "db", nil).Err; err != nil {
+				t.Fatal(err)
+			}
+			w.settle()
+
+			w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: stopped}})
+			w.settle()
+			w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: first}})
+			if w.settle(); w.hostOf("db") != first {
+				t.Errorf("%s, stopped %t: it is on %s, want %s", shape, stopped, w.hostOf("db"), first)
+			}
+		}
+	}
+}
+
 func TestJobFindsItsFilesInEachRun(t *testing.T) {
 	job := func(version string, change ...func(*intent.App)) intent.App {
 		a := NewApp("db", 1, append(change, atVersion(version))...)
