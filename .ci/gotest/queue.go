@@ -27,6 +27,7 @@ var long = []string{
 // a test on hosts takes 3 slots, and any other job 2.
 var heavy = map[string]int{
 	"integration TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults": realtimeSlots,
+	"integration TestPostgreSQLKeepsItsRowsHoweverItKeepsItsData":          6,
 	"integration/nspawn TestCookbook":                                      8,
 	"integration/nspawn":                                                   4,
 	"integration/install":                                                  4,

@@ -68,6 +68,15 @@ func Extend(t testing.TB, base string, files map[string][]byte) string {
 	return img.saveWith(t, name, files)
 }
 
+// WithoutVolumes is Variant for an image without its VOLUME lines, so that an app gets no volume from it.
+func WithoutVolumes(t testing.TB, name string) string {
+	t.Helper()
+	img, err := load(Archive(t, name))
+	check(t, "read image "+name, err)
+	img.config.Run.Volumes = nil
+	return img.saveWith(t, name, map[string][]byte{"/version": []byte("without volumes")})
+}
+
 // FromFiles returns the path of an archive of an image for an architecture, with one layer as Variant describes it.
 func FromFiles(t testing.TB, arch string, files map[string][]byte) string {
 	t.Helper()
