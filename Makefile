@@ -211,10 +211,10 @@ replicas: deps
 stream: deps
 	$(HEAVY) -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
 
-# Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
+# Operations on data together with faults, from a new seed: 300 histories in virtual time, and twice PAIRS on real agents.
 pairs: deps
 	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|FirstSuggestedCommand)' -timeout 0 ./integration/pairs
-	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestRealAgentsKeepDataInvariantsUnderRandomOperations$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
+	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestRealAgentsKeep' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
 mirrors: deps

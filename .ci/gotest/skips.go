@@ -34,6 +34,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/virtual", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/data", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"integration/pairs", "TestRealAgentsKeepDataInvariantsUnderRandomOperations", "takes minutes: make pairs runs it"},
+	{"integration/pairs", "TestRealAgentsKeepEachWayOfDataUnderRandomOperations", "takes minutes: make pairs runs it"},
 	{"integration", "TestDocumentedMariaDBDumpRecipeBacksUpAndRestores", "needs MariaDB: make dumps runs it"},
 	{"integration", "TestActionBudgetHoldsAcrossPartitions", "takes minutes: make safeguards runs it"},
 	{"integration", "TestFreezeAndMassFailureBlockAllRules", "takes minutes: make safeguards runs it"},

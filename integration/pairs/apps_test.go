@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path"
@@ -46,6 +47,11 @@ const (
 	group     kind = "group"    // a second app borrows its volume, and has one of its own
 	cache     kind = "cache"    // it may begin empty
 
+	// These have no volume.
+	mounted  kind = "mounted"  // it writes to a directory of its host
+	stateful kind = "stateful" // it writes to $STATE_DIR
+	scratch  kind = "scratch"  // it writes among the files of its image
+
 	member = "member" // the second app of a group
 )
 
@@ -63,6 +69,13 @@ type shape struct {
 	project     bool // its apps are services of the project
 	onlyBorrows bool // the second app of the group has no volume of its own
 	handedOn    bool // the first app of the group was pruned, and stays without copies for its volume
+
+	namesState  bool // its declaration names ${state.dir}
+	startsFirst bool // it asks for a surge copy
+	checked     bool // it has a TCP check
+	slow        bool // its program works for a minute before it serves
+	before      bool // its run.before works for a minute
+	repaired    bool // a rule restarts it when it hangs
 
 	noVerify bool // its backup has no verify block, which releases before 0.5 refuse
 }
@@ -106,6 +119,8 @@ func (s shape) owners() []string {
 	}
 	return s.names()
 }
+
+func (s shape) hasVolumes() bool { return s.kind != mounted && s.kind != stateful && s.kind != scratch }
 
 func (s shape) failsOver() bool { return s.kind == singleton && s.mirrors > 0 }
 
@@ -169,6 +184,8 @@ func (s shape) apps() []intent.App {
 
 	apps := []intent.App{{Name: string(s.kind), Singleton: s.kind == singleton}}
 	switch {
+	case !s.hasVolumes():
+		return apps
 	case s.failsOver():
 		data.OnLoss = intent.OnLossMirror
 	case s.kind == cache:
@@ -195,12 +212,13 @@ func (h *history) declaration(s shape) client.Declaration {
 	for i := range in.Apps {
 		a := &in.Apps[i]
 		h.world.equip(a, s.image)
-		a.Run.Env = map[string]string{"VERSION": strconv.Itoa(h.versions[s.kind])}
+		a.Run.Env = map[string]string{ledger.EnvRelease: strconv.Itoa(h.versions[s.kind])}
+		h.addWay(a, s)
 		a.Secrets = map[string]intent.Secret{appToken: {}}
 		if h.preferred != "" {
 			a.Place.Prefer = []string{"name == '" + h.preferred + "'"}
 		}
-		if !s.image && (s.kind == group || s.kind == replicas) {
+		if !s.image && (s.kind == group || s.kind == replicas || s.kind == mounted) {
 			a.Run.User = "nobody"
 		}
 		if s.project {
@@ -208,6 +226,9 @@ func (h *history) declaration(s shape) client.Declaration {
 		}
 	}
 
+	if s.repaired {
+		in.Reflexes = []intent.Reflex{repairRule(s.names()[0])}
+	}
 	if s.handedOn {
 		keepOnlyVolume(&in.Apps[0])
 	}
@@ -220,6 +241,14 @@ func (h *history) declaration(s shape) client.Declaration {
 	return client.Declaration{Intents: in}
 }
 
+// release names one of the declarations of a shape.
+type release struct {
+	kind   kind
+	number int
+}
+
+func (h *history) releaseOf(s shape) release { return release{s.kind, h.versions[s.kind]} }
+
 // keepOnlyVolume changes an app as package compose does when its service is gone and another one mounts its volume.
 func keepOnlyVolume(a *intent.App) {
 	data := a.Volumes["data"]
@@ -230,15 +259,19 @@ func keepOnlyVolume(a *intent.App) {
 	}
 }
 
-// imageOf writes a file of docker save with one program in /bin.
-func imageOf(t *testing.T, name string, program []byte) (file string) {
+// imageOf writes a file of docker save with one program in /bin, which may have other names too.
+func imageOf(t *testing.T, name string, program []byte, otherNames ...string) (file string) {
 	archive := func(files fstest.MapFS) []byte {
 		var b bytes.Buffer
 		w := tar.NewWriter(&b)
 		must(t, errors.Join(w.AddFS(files), w.Close()))
 		return b.Bytes()
 	}
-	layer := archive(fstest.MapFS{"bin/" + name: {Data: program, Mode: 0o755}})
+	files := fstest.MapFS{"bin/" + name: {Data: program, Mode: 0o755}}
+	for _, other := range otherNames {
+		files["bin/"+other] = &fstest.MapFile{Data: []byte(name), Mode: fs.ModeSymlink}
+	}
+	layer := archive(files)
 	config := fmt.Appendf(nil, `{"os":"linux","architecture":%q,"rootfs":{"type":"layers","diff_ids":["sha256:%x"]}}`, runtime.GOARCH, sha256.Sum256(layer))
 	file = filepath.Join(t.TempDir(), "ledger.tar")
 	must(t, os.WriteFile(file, archive(fstest.MapFS{

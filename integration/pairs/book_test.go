@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -45,9 +46,8 @@ func appOf(copy string) string { app, _, _ := strings.Cut(copy, "/"); return app
 // run is an unbroken series of writes of one process to one ledger.
 type run struct {
 	ledgerID
-	host       string
-	generation uint64 // of the placement; a host that is cut off may run an old one late
-	acked      []int
+	*process
+	acked []int
 }
 
 func (r *run) first() int { return r.acked[0] }
@@ -57,15 +57,31 @@ func newBook() *book { return &book{writes: make([]write, 1)} }
 
 // process is the ledger.Witness of one process.
 type process struct {
-	book       *book
-	copy, host string
-	dir        string // of the copy
-	generation uint64
-	runs       map[string]*run // by volume
+	launch
+	book  *book
+	dir   string          // of the copy
+	runs  map[string]*run // by volume
+	hangs atomic.Bool
 }
 
-func (b *book) witness(copy, host, dataDir string, generation uint64) *process {
-	return &process{b, copy, host, filepath.Join(dataDir, "apps", copy), generation, map[string]*run{}}
+// launch is what the mesh has started a process as.
+type launch struct {
+	id, host   string
+	generation uint64 // of the placement; a host that is cut off may run an old one late
+	version    string
+	release    int
+}
+
+func (b *book) witness(l launch, dataDir string) *process {
+	return &process{launch: l, book: b, dir: filepath.Join(dataDir, "apps", l.id), runs: map[string]*run{}}
+}
+
+// ledger returns the ledger of the process in a volume. An app without volumes has one, whatever the number of its copy.
+func (p *process) ledger(volume string) ledgerID {
+	if app := appOf(p.id); !(shape{kind: kind(app)}).hasVolumes() {
+		return ledgerID{app + "/0", volume}
+	}
+	return ledgerID{p.id, volume}
 }
 
 // loadsDump reports whether the copy has a dump to load. The mesh then sends it no clients.
@@ -75,7 +91,7 @@ func (p *process) loadsDump() bool {
 }
 
 func (p *process) Begin(volume string, last int) int {
-	if p.loadsDump() {
+	if p.hangs.Load() || p.loadsDump() {
 		return 0
 	}
 
@@ -84,7 +100,7 @@ func (p *process) Begin(volume string, last int) int {
 	defer b.mu.Unlock()
 	r := p.runs[volume]
 	if r == nil || len(r.acked) > 0 && !b.includes(last, r.last()) {
-		r = &run{ledgerID: ledgerID{p.copy, volume}, host: p.host, generation: p.generation}
+		r = &run{ledgerID: p.ledger(volume), process: p}
 		p.runs[volume] = r
 	}
 	b.writes = append(b.writes, write{run: r, parent: last, at: time.Now()})
@@ -104,7 +120,7 @@ func (p *process) Acknowledge(n int) {
 func (p *process) Unsealed(volume string) {
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
-	p.book.unsealed = append(p.book.unsealed, unsealed{ledgerID{p.copy, volume}, p.host, time.Now()})
+	p.book.unsealed = append(p.book.unsealed, unsealed{p.ledger(volume), p.host, time.Now()})
 }
 
 // includes reports whether a ledger that ends with last has write n. The caller holds mu.

@@ -1,6 +1,7 @@
 package pairs
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +19,13 @@ import (
 )
 
 func (h *history) appsDir(host string) string { return filepath.Join(h.world.dataDir(host), "apps") }
+
+// makeHostFiles makes the directory of world.hostFiles.
+func makeHostFiles(t *testing.T, dir string) {
+	for _, host := range hosts {
+		must(t, errors.Join(os.MkdirAll(filepath.Join(dir, host), 0o755), os.Chmod(filepath.Join(dir, host), 0o777)))
+	}
+}
 
 // glob returns the paths below a host's apps/ that match.
 func (h *history) glob(host string, pattern ...string) []string {
@@ -121,8 +130,8 @@ func (h *history) vanished(skip func(host, name string) bool) (list []int) {
 	found := map[int]bool{}
 	for _, host := range hosts {
 		h.world.still(host, func() {
-			for _, top := range []string{"apps", "removed"} {
-				filepath.WalkDir(filepath.Join(h.world.dataDir(host), top), func(path string, _ fs.DirEntry, _ error) error {
+			for _, top := range []string{h.appsDir(host), filepath.Join(h.world.dataDir(host), "removed"), filepath.Join(h.world.hostFiles(), host)} {
+				filepath.WalkDir(top, func(path string, _ fs.DirEntry, _ error) error {
 					if skip(host, filepath.Base(path)) {
 						return fs.SkipDir
 					}
@@ -138,7 +147,7 @@ func (h *history) vanished(skip func(host, name string) bool) (list []int) {
 	}
 
 	for n, w := range writes {
-		if w.acked && !found[n] && !h.erased[n] {
+		if w.acked && !found[n] && !h.erased[n] && w.run.app() != string(scratch) {
 			list = append(list, n)
 		}
 	}
@@ -152,7 +161,7 @@ func (h *history) checkKept() {
 		h.book.mu.Lock()
 		defer h.book.mu.Unlock()
 		first, last := h.book.writes[gone[0]], h.book.writes[gone[len(gone)-1]]
-		h.t.Errorf("destroyed: %d writes are on no disk at %s, from %s of %s to %s", len(gone), h.clock(time.Now()), h.clock(first.at), first.run, h.clock(last.at))
+		h.t.Errorf("destroyed: %d writes are on no disk at %s, from %s of %s to %s", len(gone), h.clock(time.Now()), h.clock(first.at), first.run.ledgerID, h.clock(last.at))
 	}
 }
 

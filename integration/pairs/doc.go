@@ -5,7 +5,11 @@
 //   - no acknowledged write is gone beyond what the mesh announced beforehand;
 //   - a copy started on the newest data that could be reached;
 //   - only a fault or a user has deleted the last copy of a write, or made data go missing;
-//   - a singleton had one writer;
+//   - a singleton had one writer, and no directory had more writers than its app asks for;
+//   - an app with one copy and data had no second process, unless a fault kept the mesh from stopping the first;
+//   - an earlier program never started by itself on data that a failing one had changed;
+//   - no copy was ready during its run.before, and a start that worked for a minute came to its end;
+//   - a host with weeks of history repaired a copy at once after its boot;
 //   - damage in a mirror was repaired, and no planned move made it the data of a copy;
 //   - keep removed no backup with a write that no other backup has, and none of another mesh;
 //   - a check found a repository that had lost its backups, and a restore from damaged files failed;
@@ -15,6 +19,10 @@
 //   - no advice gave an app older or emptier data than the mesh could reach;
 //   - the mesh came to rest by itself, or by the first remedy that it printed;
 //   - mirrors and backups work again, and nothing is left over.
+//
+// A ledger is in a volume of its app, a borrowed volume, a directory of the host, $STATE_DIR, or among the files
+// of an image. The last two may begin empty after the loss of their host, and the last also after an update, a
+// move or a crash loop.
 //
 // Histories run with whole agents in virtual time, and on real agents in make pairs. A seed repeats
 // the draws, but not the scheduling of goroutines, so a failure may need several runs to show again.

@@ -40,10 +40,16 @@ type fault struct {
 	forced     bool // of a removal: the user has given its data up
 }
 
-var faultKinds = []step{
+var faultKinds = append(slices.Clone(outages),
+	step{weight: 2, do: func(h *history, on subject) { h.putBack(on.host) }},
+	step{weight: 1, do: func(h *history, on subject) { h.loseDirectory(on.host, on.copy) }},
+)
+
+// outages are the faults that change no file.
+var outages = []step{
 	{weight: 4, do: func(h *history, on subject) { h.powerOff(on.host) }},
 	{weight: 5, do: func(h *history, on subject) { // the home is lost for long enough to be replaced
-		h.powerOff(cmp.Or(h.dataOf(on.copy).Host, on.host))
+		h.powerOff(cmp.Or(h.homeOf(on.copy), on.host))
 		if h.wait(lostAfter + 10*time.Second); !on.failsOver() {
 			_ = on.coin() && h.followFirstTrouble() || h.followRemedies()
 		}
@@ -56,8 +62,6 @@ var faultKinds = []step{
 	{weight: 2, do: func(h *history, on subject) { h.cutLink(on.host, on.anyHost()) }},
 	{weight: 3, do: func(h *history, on subject) { h.fill(on.host, pick(on.rng, []int64{0, 20 << 20})) }},
 	{weight: 1, do: func(h *history, on subject) { h.useUpInodes(on.host, pick(on.rng, []int{0, 10})) }},
-	{weight: 2, do: func(h *history, on subject) { h.putBack(on.host) }},
-	{weight: 1, do: func(h *history, on subject) { h.loseDirectory(on.host, on.copy) }},
 }
 
 func (h *history) inject(f *fault) *fault {

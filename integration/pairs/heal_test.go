@@ -24,6 +24,11 @@ func (h *history) finish() {
 	h.heal()
 	h.removeLocksOfKilledRestics()
 	h.awaitRest()
+	for _, s := range h.shapes {
+		if s.repaired {
+			h.checkRepairAfterWeeks(s)
+		}
+	}
 	h.awaitWrites()
 	h.awaitMirrors()
 	h.await("the mirrors are repaired", h.damagedMirrors)
@@ -46,12 +51,18 @@ func (h *history) heal() {
 		list = h.awaitHosts()
 	}
 	must(h.t, h.thaw())
+	if h.evicting {
+		must(h.t, h.endEviction())
+	}
 	for _, host := range list {
 		if host.Drain != topology.DrainNone {
 			must(h.t, h.undrain(host.Name))
 		}
 	}
 	for _, s := range h.shapes {
+		if _, fails := h.failing[h.releaseOf(s)]; fails {
+			h.versions[s.kind]++
+		}
 		must(h.t, h.apply(s))
 		for _, app := range s.names() {
 			must(h.t, h.control(client.Start, app))

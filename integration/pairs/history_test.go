@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
@@ -25,8 +26,14 @@ var hosts = []string{"h1", "h2", "h3", "h4"}
 
 // world is a mesh of hosts, virtual or real, whose ledgers write to a book.
 type world interface {
-	// equip gives an app the ledger as its program, and its volumes their paths.
+	// equip gives an app the steady ledger as its program, and its volumes their paths.
 	equip(app *intent.App, image bool)
+	// command returns the command of an equipped app with another behaviour. A failing one is another executable.
+	command(steady []string, b ledger.Behaviour) []string
+	// hostFiles returns a directory that all hosts allow apps to mount. Its subdirectory HOST stands for that host's disk.
+	hostFiles() string
+	// mountPoint returns a path at which an app can mount it.
+	mountPoint(image bool) string
 	// pass lets time pass.
 	pass(time.Duration)
 	note(line string)
@@ -71,6 +78,13 @@ type history struct {
 	releases    int         // of the project
 	pipelineTLS *tls.Config // the pipeline's certificate
 
+	failing    map[release]time.Time // when each release that fails was applied
+	deploys    []time.Time           // when a user has asked for another program than a failing one
+	moves      []time.Time           // when a user has asked for a move, a drain, an eviction, a reboot or a removal
+	scaledUp   map[string]time.Time  // when a user first asked for a second copy, by app
+	evicting   bool                  // the rule that evicts may still exist
+	repairHash string
+
 	faults  []*fault
 	permits []permit
 	stops   []cleanStop
@@ -89,6 +103,7 @@ func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *hist
 		versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{},
 	}
 	h.saved, h.redated = map[string][]int{}, map[string]time.Time{}
+	h.failing, h.scaledUp = map[release]time.Time{}, map[string]time.Time{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the history:\n%s\nthe runs:\n%s", strings.Join(h.story, "\n"), h.runsText())
@@ -102,7 +117,9 @@ func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *hist
 	}
 	must(t, h.setSecret(appToken, "the first value", false))
 	for _, s := range shapes {
-		must(t, h.apply(s))
+		if must(t, h.apply(s)); s.repaired {
+			h.learnRepairHash()
+		}
 	}
 	h.awaitWrites()
 	h.awaitMirrors()
@@ -123,7 +140,9 @@ const steps = 16
 // draw runs random steps. Each history uses only some kinds of them, so that these meet more often.
 func (h *history) draw() { h.drawFrom(someOf(h.rng, operations), someOf(h.rng, faultKinds)) }
 
-func (h *history) drawFrom(ops, faults []step) {
+func (h *history) drawFrom(ops, faults []step) { h.drawSteps(steps, ops, faults) }
+
+func (h *history) drawSteps(steps int, ops, faults []step) {
 	gaps := []time.Duration{
 		0, 0, 20 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second,
 		7 * time.Second, 7 * time.Second, 15 * time.Second, 40 * time.Second, 90 * time.Second,
@@ -189,10 +208,24 @@ func (h *history) hostFor(on subject) string {
 	switch n := on.rng.IntN(6); {
 	case n < 3 && d.Host != "":
 		return d.Host
+	case n < 4 && !on.hasVolumes():
+		return h.homeOf(on.copy)
 	case n < 5 && d.Mirror != nil && len(d.Mirror.Holders) > 0:
 		return pick(on.rng, d.Mirror.Holders).Host
 	}
 	return on.anyHost()
+}
+
+// homeOf returns the host that has the data of a copy, if there is one. For an app without volumes, it returns the host of the
+// last run.
+func (h *history) homeOf(copy string) string {
+	if h.shapeOf(appOf(copy)).hasVolumes() {
+		return h.dataOf(copy).Host
+	}
+	h.book.mu.Lock()
+	defer h.book.mu.Unlock()
+	runs := h.book.ledgers()[ledgerID{copy, "data"}]
+	return runs[len(runs)-1].host
 }
 
 // targetFor draws a host, mostly one on which the copy has run before.
@@ -286,6 +319,7 @@ func (h *history) status() error {
 		list, err := c.Apps(ctx)
 		if err == nil {
 			h.seen = list
+			h.checkReadiness(list)
 		}
 		return err
 	})

@@ -47,11 +47,18 @@ type cleanStop struct {
 // slack covers the time between a write and its record, and the delays of a busy machine.
 const slack = 2 * time.Second
 
+// maxCommits is many times what a history commits.
+const maxCommits = 10_000
+
 // judge checks that each run of a ledger went on with the writes of the run before it, or was allowed not to.
 func (h *history) judge() {
 	h.book.mu.Lock()
 	defer h.book.mu.Unlock()
 	h.judgeSeals()
+	h.judgeWriters()
+	if i := slices.IndexFunc(h.book.runs, func(r *run) bool { return r.generation > maxCommits }); i >= 0 {
+		h.t.Errorf("the mesh has decided in a loop: %s was placed by commit %d", h.book.runs[i].id, h.book.runs[i].generation)
+	}
 	for l, runs := range h.book.ledgers() {
 		used := map[int]bool{} // permits
 		for i, next := range runs[1:] {
@@ -59,7 +66,8 @@ func (h *history) judge() {
 			if h.shapeOf(l.app()).kind == singleton && g.overlaps() {
 				h.t.Errorf("two writers: %s", g)
 			}
-			if h.book.includes(g.found, g.before.last()) {
+			g.judgeOldProgram()
+			if h.book.includes(g.found, g.before.last()) || g.interleaves() {
 				continue
 			}
 			if err := g.allowed(used); err != nil {
@@ -106,7 +114,8 @@ func (h *history) runsText() string {
 	var b strings.Builder
 	for _, r := range h.book.runs {
 		first, last := h.book.writes[r.first()], h.book.writes[r.last()]
-		fmt.Fprintf(&b, "%7s to %s: %s on %s, generation %d, %s\n", h.clock(first.at), h.clock(last.at), r.ledgerID, r.host, r.generation, h.foundText(first.parent))
+		fmt.Fprintf(&b, "%7s to %s: %s:%s on %s, generation %d, release %d, %s\n",
+			h.clock(first.at), h.clock(last.at), r.id, r.volume, r.host, r.generation, r.release, h.foundText(first.parent))
 	}
 	return b.String()
 }
@@ -150,6 +159,8 @@ func (g gap) keeps(p permit) error {
 	switch {
 	case p.kind == noData && g.found == 0:
 		return nil
+	case p.kind == noData && g.shapeOf(g.after.app()).kind == mounted && g.book.writes[g.found].run.host == g.after.host && g.before.host != g.after.host:
+		return nil // the mesh never deletes the files of a host
 	case p.kind == noData:
 		return errUnannounced
 	case named && g.lacksWriteBefore(p.taken.Add(-slack)):
@@ -179,6 +190,10 @@ func (g gap) lacksWriteBefore(at time.Time) bool {
 // declared checks that the gap is one that on_loss allows.
 func (g gap) declared() error {
 	s := g.shapeOf(g.after.app())
+	if !s.hasVolumes() {
+		return g.declaredWithoutVolume(s)
+	}
+
 	// The data may have moved since its last write, so any host may have been its home.
 	lost := slices.ContainsFunc(hosts, func(host string) bool { return g.troubled(host, g.placed(), g.began(), removal, reboot) })
 	switch {

@@ -16,10 +16,7 @@ import (
 
 // operations are the commands of users. Most return at their commit, so the next step overlaps their work.
 var operations = append([]step{
-	{3, []string{"POST /v1/apply", "PUT /v1/artifacts/{digest}"}, func(h *history, on subject) {
-		h.versions[on.kind]++
-		h.apply(on.shape)
-	}},
+	{3, []string{"POST /v1/apply", "PUT /v1/artifacts/{digest}"}, func(h *history, on subject) { h.update(on.shape, false) }},
 	{5, []string{"DELETE /v1/apps/{app}"}, func(h *history, on subject) {
 		if h.delete(on.shape); on.rng.IntN(4) > 0 {
 			h.wait(on.patience())
@@ -27,9 +24,7 @@ var operations = append([]step{
 			h.apply(on.shape)
 		}
 	}},
-	{1, []string{"POST /v1/apps/{app}/rollback"}, func(h *history, on subject) {
-		h.command("rollback "+on.app(), func(ctx context.Context, c *client.Client) error { return errOf(c.Rollback(ctx, on.app(), "")) })
-	}},
+	{1, []string{"POST /v1/apps/{app}/rollback"}, func(h *history, on subject) { h.rollBack(on.app()) }},
 	{2, []string{"POST /v1/apps/{app}/scale"}, func(h *history, on subject) {
 		count := on.rng.IntN(3)
 		if on.kind == cache { // a smaller count may end any of its copies, and the judge expects copy 0
@@ -44,11 +39,7 @@ var operations = append([]step{
 			h.control(verb, on.app())
 		}
 	}},
-	{1, []string{"POST /v1/local/apps/{app}/{verb}"}, func(h *history, on subject) {
-		h.commandAt(on.host, on.patience(), "restart --local "+on.app(), func(ctx context.Context, c *client.Client) error {
-			return errOf(c.Local().Control(ctx, client.Restart, on.app()))
-		})
-	}},
+	{1, []string{"POST /v1/local/apps/{app}/{verb}"}, func(h *history, on subject) { h.restartLocally(on.host, on.app(), on.patience()) }},
 	{12, []string{"POST /v1/apps/{app}/move"}, func(h *history, on subject) { h.move(on.copy, api.MoveRequest{Host: h.targetFor(on)}) }},
 	{1, nil, func(h *history, on subject) { h.move(on.copy, api.MoveRequest{Host: on.anyHost(), Empty: true}) }},
 	{4, []string{"POST /v1/apps/{app}/recover"}, func(h *history, on subject) { h.recover(on.copy, api.RecoverRequest{Host: on.anyHost()}) }},
@@ -130,7 +121,21 @@ func (s subject) patience() time.Duration {
 }
 
 func (h *history) apply(s shape) error {
+	if _, fails := h.failing[h.releaseOf(s)]; !fails {
+		h.deploys = append(h.deploys, time.Now())
+	}
 	return h.command("apply "+string(s.kind), func(ctx context.Context, c *client.Client) error { return errOf(c.Apply(ctx, h.declaration(s))) })
+}
+
+func (h *history) rollBack(app string) error {
+	h.deploys = append(h.deploys, time.Now())
+	return h.command("rollback "+app, func(ctx context.Context, c *client.Client) error { return errOf(c.Rollback(ctx, app, "")) })
+}
+
+func (h *history) restartLocally(host, app string, patience time.Duration) error {
+	return h.commandAt(host, patience, "restart --local "+app, func(ctx context.Context, c *client.Client) error {
+		return errOf(c.Local().Control(ctx, client.Restart, app))
+	})
 }
 
 func (h *history) delete(s shape) {
@@ -141,6 +146,9 @@ func (h *history) delete(s shape) {
 }
 
 func (h *history) scale(app string, count int) error {
+	if _, was := h.scaledUp[app]; count > 1 && !was {
+		h.scaledUp[app] = time.Now()
+	}
 	return h.command(fmt.Sprint("scale ", app, " ", count), func(ctx context.Context, c *client.Client) error { return errOf(c.Scale(ctx, app, count)) })
 }
 
@@ -164,6 +172,7 @@ func (h *history) stop(app string, patience time.Duration) error {
 }
 
 func (h *history) drain(host string, req api.DrainRequest, patience time.Duration) error {
+	h.moves = append(h.moves, time.Now())
 	return h.planned(cleanStop{host: host}, patience, fmt.Sprintf("drain %s %+v", host, req), func(ctx context.Context, c *client.Client) error {
 		change, err := c.Drain(ctx, host, req)
 		return waited(ctx, change, err)
@@ -184,6 +193,7 @@ func (h *history) undrain(host string) error {
 }
 
 func (h *history) move(copy string, req api.MoveRequest) error {
+	h.moves = append(h.moves, time.Now())
 	p := permit{kind: noData, copy: copy, withGroup: true, at: time.Now()}
 	err := h.command(fmt.Sprintf("move %s %+v", copy, req), func(ctx context.Context, c *client.Client) error { return errOf(c.Move(ctx, copy, req)) })
 	if req.Empty {
@@ -236,6 +246,7 @@ func (h *history) remove(host string, force bool, patience time.Duration) error 
 	if h.members() < len(hosts) {
 		return errNoAgent
 	}
+	h.moves = append(h.moves, time.Now())
 	h.inject(&fault{kind: removal, host: host, forced: force})
 	return h.commandAt(h.entry(), patience, fmt.Sprintf("remove %s --force=%t", host, force), func(ctx context.Context, c *client.Client) error {
 		return errOf(c.RemoveHost(ctx, host, api.RemoveRequest{Force: force}, time.Hour))
@@ -267,6 +278,7 @@ func (h *history) rejoin() {
 }
 
 func (h *history) reboot(host string) error {
+	h.moves = append(h.moves, time.Now())
 	h.inject(&fault{kind: reboot, host: host})
 	return h.command("reboot "+host, func(ctx context.Context, c *client.Client) error {
 		return errOf(c.Maintain(ctx, api.MaintenanceRequest{Step: topology.StepReboot, Hosts: []string{host}}))

@@ -48,11 +48,27 @@ func TestRealAgentsKeepDataInvariantsUnderRandomOperations(t *testing.T) {
 	})
 }
 
+func TestRealAgentsKeepEachWayOfDataUnderRandomOperations(t *testing.T) {
+	if *onReal == 0 {
+		t.Skip("takes minutes: asked for by -real")
+	}
+	eachSeed(t, *onReal, "-real 1 -timeout 0", func(t *testing.T, rng *rand.Rand) {
+		t.Parallel()
+		w := newRealWorld(t, rig.Binary(t))
+		h := begin(t, w, w.book, rng, drawWayShapes(rng))
+		h.drawWays()
+		h.finish()
+	})
+}
+
 func TestBuildTheLedgerProgramUsedByFaultTests(t *testing.T) { ledgerProgram(t) }
 
 func ledgerProgram(t *testing.T) string {
 	return tiertest.Program(t, "integration/pairs/ledger/program")
 }
+
+// newerProgram is a second name of the ledger. The mesh takes it for another program.
+const newerProgram = "newer"
 
 // realWorld is a world of package rig. Its hosts refuse ganglion reboot.
 type realWorld struct {
@@ -77,11 +93,13 @@ func newRealWorld(t *testing.T, binary string) *realWorld {
 	w.image = sync.OnceValue(func() string {
 		content, err := os.ReadFile(w.program)
 		must(t, err)
-		return imageOf(t, "ledger", content)
+		return imageOf(t, "ledger", content, newerProgram)
 	})
 	w.listen()
+	makeHostFiles(t, w.hostFiles())
+	must(t, os.Symlink(w.program, filepath.Join(w.dir, newerProgram)))
 	for _, h := range w.rig.Hosts {
-		h.Binary, h.Flags = binary, []string{"--host-paths", filepath.Dir(w.socket()), "--labels", "name=" + h.Name}
+		h.Binary, h.Flags = binary, []string{"--host-paths", filepath.Dir(w.socket()) + "," + w.hostFiles(), "--labels", "name=" + h.Name}
 		w.hosts[h.Name] = &realHost{h, h.MountDisk(diskSize), h.Client()}
 	}
 	w.rig.Start()
@@ -105,16 +123,17 @@ func (w *realWorld) listen() {
 
 func (w *realWorld) witness(conn net.Conn) {
 	defer conn.Close()
-	var host, copy, mark string
+	var l launch
+	var nonce string
 	in := bufio.NewReader(conn)
 
-	fmt.Fscanln(in, &host, &copy, &mark)
-	if w.hosts[host] == nil { // the ledger has ended before its first line
+	fmt.Fscanln(in, &l.host, &l.id, &nonce, &l.version, &l.release)
+	if w.hosts[l.host] == nil { // the ledger has ended before its first line
 		return
 	}
 
-	generation, _ := strconv.ParseUint(mark[strings.LastIndex(mark, "-")+1:], 10, 64)
-	for p := w.book.witness(copy, host, w.dataDir(host), generation); ; {
+	l.generation, _ = strconv.ParseUint(nonce[strings.LastIndex(nonce, "-")+1:], 10, 64)
+	for p := w.book.witness(l, w.dataDir(l.host)); ; {
 		var verb, volume string
 		var n int
 		if _, err := fmt.Fscanln(in, &verb, &volume, &n); err != nil {
@@ -134,15 +153,34 @@ func (w *realWorld) witness(conn net.Conn) {
 
 func (w *realWorld) equip(app *intent.App, image bool) {
 	if !image {
-		app.Run.Command = append([]string{w.program, w.socket()}, mountBelow(filepath.Join(w.dir, "srv"), app)...)
+		app.Run.Command = append([]string{w.program, string(ledger.Steady), w.socket()}, mountBelow(filepath.Join(w.dir, "srv"), app)...)
 		if b, _ := app.Backup(); b.Dump != nil {
 			file := filepath.Join(app.Volumes["data"].Path, ledger.File(app.Name+"/0"))
 			*b.Dump = intent.Dump{Command: []string{w.program, ledger.Dump, file}, Restore: []string{w.program, ledger.Load, file}}
 		}
 		return
 	}
-	app.Run.Image, app.Mounts = w.image(), map[string]intent.Mount{"/witness": {Host: filepath.Dir(w.socket())}}
-	app.Run.Command = append([]string{"/bin/ledger", "/witness/socket"}, mountBelow("/srv", app)...)
+	app.Run.Image, app.Mounts = w.image(), map[string]intent.Mount{"/witness": {Host: filepath.Dir(w.socket()), ReadOnly: true}}
+	app.Run.Command = append([]string{"/bin/ledger", string(ledger.Steady), "/witness/socket"}, mountBelow("/srv", app)...)
+}
+
+func (w *realWorld) command(steady []string, b ledger.Behaviour) []string {
+	command := slices.Clone(steady)
+	if command[1] = string(b); b == ledger.Failing && command[0] == w.program {
+		command[0] = filepath.Join(w.dir, newerProgram)
+	} else if b == ledger.Failing {
+		command[0] = "/bin/" + newerProgram
+	}
+	return command
+}
+
+func (w *realWorld) hostFiles() string { return filepath.Join(w.dir, "files") }
+
+func (w *realWorld) mountPoint(image bool) string {
+	if image {
+		return "/files"
+	}
+	return filepath.Join(w.dir, "srv", "files")
 }
 
 func (w *realWorld) pass(d time.Duration)              { time.Sleep(d) }

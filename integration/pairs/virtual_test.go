@@ -27,7 +27,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
-	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
 // TestMain trades memory for time: the histories allocate much and keep little.
@@ -65,9 +64,11 @@ type virtualWorld struct {
 	mesh    *virtual.Mesh
 	book    *book
 	image   func() string
+	files   string
 	reboots chan string // hosts that have the order
 
 	kernels sync.Map // of the hosts that are on: *workloadtest.Host by *virtual.Host
+	serving sync.Map // the ports of the copies that serve, as keys of type servedPort
 }
 
 // inVirtualTime runs the steps of a history, and finishes it.
@@ -76,10 +77,15 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	tiertest.NeedRoot(t, "to mount a tmpfs for each host")
 	t.Setenv("PATH", restictest.HurriedPath(t))
 
-	w := &virtualWorld{book: newBook()}
+	w := &virtualWorld{book: newBook(), files: t.TempDir()}
+	must(t, unix.Mount("tmpfs", w.files, "tmpfs", 0, ""))
+	t.Cleanup(func() { unix.Unmount(w.files, unix.MNT_DETACH) })
+	makeHostFiles(t, w.files)
+
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
+	cfg.HostPaths, cfg.DialCopy = map[string][]string{}, w.dialCopy
 	for _, host := range hosts {
-		cfg.Labels[host] = map[string]string{"name": host}
+		cfg.Labels[host], cfg.HostPaths[host] = map[string]string{"name": host}, []string{w.files}
 	}
 
 	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
@@ -88,7 +94,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	}
 
 	virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {
-		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none")) })
+		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none"), "sh", "work") })
 		w.reboots = make(chan string, 100)
 		for _, h := range m.Hosts {
 			h.MayLeave()
@@ -113,46 +119,15 @@ const (
 	diskInodes = 1 << 16
 )
 
-// write ticks at instants at which no other goroutine is awake, so a copy cannot stop within a write.
-func (w *virtualWorld) write(ctx context.Context) {
-	type pid struct {
-		kernel *workloadtest.Host
-		n      int
-	}
-	runs := map[pid]*ledger.Run{}
-	for ; ctx.Err() == nil; virtual.Sleep(ledger.Every + 7*time.Nanosecond) {
-		for host, kernel := range w.kernels.Range {
-			kernel := kernel.(*workloadtest.Host)
-			for _, p := range kernel.Running() {
-				if runs[pid{kernel, p.Pid}] == nil {
-					runs[pid{kernel, p.Pid}] = w.newRun(host.(*virtual.Host), p.Spec)
-				}
-				if !kernel.Paused(p.Spec.ID) {
-					runs[pid{kernel, p.Pid}].Tick()
-				}
-			}
-		}
-	}
-}
-
-func (w *virtualWorld) newRun(h *virtual.Host, spec workload.Spec) *ledger.Run {
-	id := spec.ID.String()
-	r := &ledger.Run{Copy: id, Volumes: map[string]string{}, Witness: w.book.witness(id, h.Name, w.dataDir(h.Name), spec.Generation)}
-	for _, v := range spec.Volumes {
-		r.Volumes[v.Name] = filepath.Join(h.CopyDir(id), "volumes", v.Name)
-	}
-	for _, b := range spec.Binds {
-		r.Volumes[filepath.Base(b.Path)] = filepath.Join(b.Source, b.Below)
-	}
-	return r
-}
-
 func (w *virtualWorld) equip(app *intent.App, image bool) {
 	mountBelow("/srv", app)
 	if app.Run.Command = []string{"sleep"}; image {
 		app.Run.Image = w.image()
 	}
 }
+
+func (w *virtualWorld) hostFiles() string      { return w.files }
+func (w *virtualWorld) mountPoint(bool) string { return "/srv/files" }
 
 // mountBelow gives the volumes of an app paths in dir, and returns them.
 func mountBelow(dir string, app *intent.App) (paths []string) {

@@ -110,6 +110,11 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	return d.handle(h), nil
 }
 
+// StateDir implements workload.StateDirs.
+func (d *lifeDriver) StateDir(id workload.CopyID) string {
+	return filepath.Join(d.CopyDir(id), "state")
+}
+
 // Adopt implements workload.Driver.
 func (d *lifeDriver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	hs, err := d.Driver.Adopt(ctx)

@@ -44,11 +44,15 @@ type Witness interface {
 
 // Run is one run of a copy.
 type Run struct {
-	Copy    string            // as in db/0
-	Volumes map[string]string // directories by name
-	Witness Witness
+	Copy      string            // as in db/0
+	Volumes   map[string]string // directories by name
+	Witness   Witness
+	Behaviour Behaviour
 
-	ticks time.Duration
+	ticks      time.Duration
+	begun      time.Time
+	hangs      bool   // no client has reached the last write
+	missingDir string // a directory that the run has yet to make
 }
 
 // File returns the name of a copy's ledger in each of its volumes.
@@ -56,6 +60,13 @@ func File(copy string) string { return strings.ReplaceAll(copy, "/", ".") + Suff
 
 // Tick writes once to each volume. A write that fails is not acknowledged.
 func (r *Run) Tick() {
+	if r.ticks == 0 {
+		r.begun = time.Now()
+	}
+	if r.missingDir != "" && os.MkdirAll(r.missingDir, 0o755) == nil {
+		r.missingDir = ""
+	}
+
 	for volume, dir := range r.Volumes {
 		switch {
 		case volume != Spool:
@@ -96,7 +107,7 @@ func (r *Run) append(volume, path string) {
 		last = Parse(line)[0]
 	}
 	write := r.Witness.Begin(volume, last)
-	if write == 0 {
+	if r.hangs = write == 0; r.hangs {
 		return
 	}
 	if _, err := fmt.Fprintf(f, "%0*d\n", width-1, write); err == nil && f.Sync() == nil {
