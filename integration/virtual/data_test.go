@@ -189,13 +189,13 @@ func TestDataMoveSurvivesHostFaults(t *testing.T) {
 func TestPlanWarnsOfDataOutsideVolumes(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
+		from, to := m.Hosts[1], m.Hosts[0] // the mesh keeps its quorum without from
 		db := App("db", 1)
+		db.Place.Host = from.Name
 		m.Apply(db)
 		m.AwaitReady(20*time.Second, "db", 1)
-		from, to := m.Hosts[0], m.Hosts[1]
-		if m.History().Running("db")[0].Host == to.Name {
-			from, to = to, from
-		}
+		db.Place.Host = ""
+		m.Apply(db)
 		dir := filepath.Join(from.dataDir(), "apps/db/0/state")
 		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "rows"), make([]byte, 2*topology.MuchData), 0o644)); err != nil {
 			t.Fatal(err)

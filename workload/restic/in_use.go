@@ -27,10 +27,10 @@ type VanishedFiles struct {
 
 // String describes what the backup lacks. It returns "" if nothing has vanished.
 func (v VanishedFiles) String() string {
-	switch {
-	case v.Count == 0:
+	switch v.Count {
+	case 0:
 		return ""
-	case v.Count == 1:
+	case 1:
 		return "it lacks " + v.Example + ", which was removed meanwhile"
 	}
 	return fmt.Sprintf("it lacks %d files that were removed meanwhile, such as %s", v.Count, v.Example)
