@@ -88,12 +88,12 @@ func (c *copyPlan) waitsForItsHost() bool {
 }
 
 // mustReturnToItsHost reports whether a copy that loses its placement may run again only on its present host. That holds for
-// the files of its mounts, and for those of its directory if a drain stops it.
+// the files of its mounts, and for those of its directory if a drain or a count of 0 stops it.
 func (c *copyPlan) mustReturnToItsHost() bool {
 	if c.Surge || c.app.KeepsData() || c.app.isGroupMoving() {
 		return false
 	}
-	return c.hasMountHome() || (c.host.MayStop || c.app.IsJob()) && c.carriesFiles()
+	return c.hasMountHome() || (c.host.MayStop || c.app.IsJob() || c.app.want == 0) && c.carriesFiles()
 }
 
 // bindToFiles restricts a request to the hosts that have the files which the copy has written outside of volumes.

@@ -377,6 +377,21 @@ func TestFilesCanReturnToTheHostOfAnEviction(t *testing.T) {
 	}
 }
 
+func TestCopyReturnsToItsFilesAfterACountOfZero(t *testing.T) {
+	w := newWriterWorld(t, StorageLocal, true, NewApp("db", 1))
+	first := w.hostOf("db")
+	w.Put(NewApp("db", 0))
+	w.settle()
+
+	w.drain(first, false)
+	w.Put(NewApp("db", 1))
+	w.settle()
+	w.Must(Command{SetDrain: &SetDrain{Host: first, Drain: DrainNone}})
+	if w.settle(); w.onlyHost() != first {
+		t.Errorf("it is on %s, and its files are on %s", w.onlyHost(), first)
+	}
+}
+
 func TestJobFindsItsFilesInEachRun(t *testing.T) {
 	job := func(version string, change ...func(*intent.App)) intent.App {
 		a := NewApp("db", 1, append(change, atVersion(version))...)
