@@ -21,13 +21,15 @@ func (h *history) judgeWriters() {
 			}
 		}
 
-		sharing := 1
+		sharing, allowed := 1, h.writersAllowed(s, next.app(), began)
 		for _, r := range beside {
-			if r.host == next.host && (r.id == next.id || s.sharesDirectory(next.ledgerID)) {
+			// A surge copy can start while that of the update before is in its stop.delay.
+			leaves := allowed > 1 && h.book.writes[r.last()].at.Before(began.Add(slack))
+			if r.host == next.host && (r.id == next.id || s.sharesDirectory(next.ledgerID)) && !leaves {
 				sharing++
 			}
 		}
-		if allowed := h.writersAllowed(s, next.app(), began); sharing > allowed {
+		if sharing > allowed {
 			h.t.Errorf("too many writers: %s on %s is writer %d of its directory at %s, and its app asks for %d", next.id, next.host, sharing, h.clock(began), allowed)
 			continue
 		}
