@@ -222,6 +222,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: c.mountHomeReason()})
 			continue
 		}
+		if why := g.whyAbsentMemberHolds(view, nil); why != "" {
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: why})
+			continue
+		}
 		if why := g.apps[0].failedMoveReason(); why != "" && source.Drain != topology.DrainNone {
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: why})
 			continue

@@ -32,19 +32,42 @@ func (c *copyPlan) whyFilesCannotMove() string {
 	return ""
 }
 
-// beginFileTransfer begins to copy the directory of a copy to another host.
-func (d *decisionBuilder) beginFileTransfer(c *copyPlan, to *hostPlan) {
+// beginFileTransfer begins to copy the directory of a copy to another host, and reports whether it has. It begins no transfer
+// that advanceFileTransfer would abort, because the planner would then begin it again without end.
+func (d *decisionBuilder) beginFileTransfer(c *copyPlan, to *hostPlan) bool {
+	if c.app.group == nil {
+		if n, _ := c.requestToFollowFiles(to); !to.accepts(n) || c.fileMoveReason() == "" {
+			return false
+		}
+	}
 	d.mirrors = append(d.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Files: true}})
 	c.changed = true // keep the other planners off the copy
+	return true
 }
 
-// moveTo gives a stopped copy its next placement. If the copy has files to take along, it begins their transfer instead.
-func (d *decisionBuilder) moveTo(c *copyPlan, next topology.Placement, reason string) {
+// moveTo gives a stopped copy its next placement. If the copy has files to take along, it begins their transfer instead. It
+// returns false if it can do neither.
+func (d *decisionBuilder) moveTo(c *copyPlan, next topology.Placement, reason string) bool {
 	if next.Host != c.Host && c.host.reporting && c.carriesFiles() {
-		d.beginFileTransfer(c, d.view.byName[next.Host])
-	} else {
-		d.updatePlacement(c.app, c, next, reason)
+		return d.beginFileTransfer(c, d.view.byName[next.Host])
 	}
+	d.updatePlacement(c.app, c, next, reason)
+	return true
+}
+
+// fileMoveReason returns why a copy with files leaves its host, or "".
+func (c *copyPlan) fileMoveReason() string {
+	a := c.app
+	reason, _ := a.moveReason(c)
+	switch reason = cmp.Or(c.Leaving, reason); {
+	case reason != "":
+		return reason
+	case c.runEnded && a.Job.Active():
+		return "host " + c.Host + " cannot take its next run"
+	case c.isStoppedByUser() && !a.IsJob() && c.isOutdated() && !c.fitsInPlace(a.Version):
+		return cannotTakeVersionReason(a, c)
+	}
+	return ""
 }
 
 // copyFilesAhead copies the files of a running copy before it stops for a move. It reports whether the copy must wait for that.
@@ -59,10 +82,7 @@ func (p *movePlanner) copyFilesAhead(a *appPlan, c *copyPlan, excludedHosts []st
 	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
 	n.moving, n.avoidHosts = true, excludedHosts
 	to := p.scheduler.choose(n)
-	if to != nil {
-		p.draft.beginFileTransfer(c, to)
-	}
-	return to != nil
+	return to != nil && p.draft.beginFileTransfer(c, to)
 }
 
 // advanceFileTransfer advances the transfer of a copy without volumes, and places the copy once its files have arrived. It
@@ -71,10 +91,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	target := p.view.byName[transfer.To]
 	progress := target.obs.Transfers[transfer.ID]
 	arrived, sourceLost := transfer.Final && progress.Done, a.isHostLost(c.host)
-	leaveReason, _ := a.moveReason(c)
-	if leaveReason == "" && c.runEnded && a.Job.Active() {
-		leaveReason = "host " + c.Host + " cannot take its next run"
-	}
+	leaveReason := c.fileMoveReason()
 	switch {
 	case a.isHostLost(target):
 		return "host " + transfer.To + " is lost", false
@@ -82,7 +99,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 		return "host " + transfer.From + " is lost", false
 	case transfer.Final && !c.Stopped: // the last pass would miss the new writes
 		return "it was started on " + transfer.From + " during the move", false
-	case c.LeavesFiles, c.Goal != "" && c.Goal != transfer.To, c.host.reporting && leaveReason == "" && c.Leaving == "":
+	case c.LeavesFiles, c.Goal != "" && c.Goal != transfer.To, c.host.reporting && leaveReason == "":
 		return "its move has changed", false
 	case !target.reporting || target.obs.Suspect:
 		return "", false
@@ -90,14 +107,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 		return "its files could not be copied to " + transfer.To + ": " + progress.Why, true
 	}
 
-	version := c.Version // the stable version must not take over the files of an unproved program by a move
-	if a.IsJob() && a.Job.Active() {
-		version = a.Job.Run.Version
-	} else if c.Leaving != "" && !a.IsJob() && !c.runsAnotherProgram() && a.mayAssignCurrentVersion(c) &&
-		target.accepts(a.placementRequestToFollowFiles(c, a.Version)) {
-		version = a.Version
-	}
-	n := a.placementRequestToFollowFiles(c, version)
+	n, version := c.requestToFollowFiles(target)
 	if why := target.refusal(n); why != "" {
 		return "host " + transfer.To + " is ruled out: " + why, false
 	}
@@ -117,7 +127,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 		if c.runEnded && !a.Job.Active() {
 			next.Ports = nil
 		}
-		p.draft.updatePlacement(a, c, next, cmp.Or(c.Leaving, leaveReason))
+		p.draft.updatePlacement(a, c, next, leaveReason)
 		p.draft.ops[len(p.draft.ops)-1].transfer = transfer.ID
 	}
 	return "", false
@@ -133,10 +143,20 @@ func (p *jobPlanner) moveFilesOfIdleJob(a *appPlan, c *copyPlan) bool {
 		return false
 	}
 	to := p.scheduler.choose(a.placementRequestToFollowFiles(c, c.Version))
-	if to != nil {
-		p.draft.beginFileTransfer(c, to)
+	return to != nil && p.draft.beginFileTransfer(c, to)
+}
+
+// requestToFollowFiles returns the version at which a copy goes to the host that receives its files, and its requirements.
+func (c *copyPlan) requestToFollowFiles(target *hostPlan) (_ *placementRequest, version string) {
+	a := c.app
+	switch version = c.Version; {
+	case a.IsJob() && a.Job.Active():
+		version = a.Job.Run.Version
+	case a.IsJob(), c.runsAnotherProgram(): // the stable version must not take over the files of an unproved program by a move
+	case c.Stopped && a.mayAssignCurrentVersion(c) && target.accepts(a.placementRequestToFollowFiles(c, a.Version)):
+		version = a.Version
 	}
-	return to != nil
+	return a.placementRequestToFollowFiles(c, version), version
 }
 
 // placementRequestToFollowFiles returns a leaving copy's requirements for the host that has received its files.
@@ -200,7 +220,7 @@ func (p *groupPlanner) fileMoveReason(g *appGroup) string {
 			return ""
 		}
 	}
-	if reason, to := p.leaveReason(g); reason != "" && (g.requestedHost == nil || to == g.targetHost) {
+	if reason, to := p.leaveReason(g); reason != "" && (g.requestedHost == nil || to == nil || to == g.targetHost) {
 		return reason
 	}
 	for _, c := range g.copies() {

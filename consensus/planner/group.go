@@ -302,6 +302,8 @@ func (sc *scheduler) groupStayReason(g *appGroup) string {
 	switch c := g.copyWithMountHome(); {
 	case c != nil:
 		return c.mountHomeReason()
+	case len(g.copies()) > 0 && g.whyAbsentMemberHolds(sc.view, nil) != "":
+		return g.whyAbsentMemberHolds(sc.view, nil)
 	case len(g.homes) > 0 && alive:
 		return "the data of its " + g.String() + " is there; ganglion move " + g.homes[0].App + " HOST takes all"
 	case !g.mayRestartWithoutData():

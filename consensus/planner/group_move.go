@@ -50,7 +50,7 @@ func (p *groupPlanner) moveWithoutData(g *appGroup) {
 		g.waitReason = "finds no other host: " + p.scheduler.whyOtherHostsRefuseGroup(g)
 		return
 	}
-	if why := g.whyFilesCannotMove(); why != "" {
+	if why := cmp.Or(g.whyAbsentMemberHolds(p.view, to), g.whyFilesCannotMove()); why != "" {
 		g.waitReason = "stays: " + why
 		return
 	}
@@ -72,7 +72,7 @@ func (p *groupPlanner) leaveReason(g *appGroup) (reason string, target *hostPlan
 		return "", nil
 	case g.requestedHost != nil && g.whyDoesNotFitOn(g.requestedHost, false) == "" && (current.obs.Alive || p.isHostLost(g, current)):
 		return "a user moves its group to host " + g.requestedHost.Name, g.requestedHost
-	case g.copyWithMountHome() != nil, len(g.homes) == 0 && len(g.copies()) == 0 && g.lastHost(p.view) != nil:
+	case g.copyWithMountHome() != nil:
 		return "", nil
 	case current == nil || !current.obs.Alive:
 		return p.hostLossMoveReason(g), nil
@@ -347,6 +347,9 @@ func (p *groupPlanner) abortReason(g *appGroup) string {
 	}
 	if g.movesOnlyFiles() && p.fileMoveReason(g) == "" {
 		return "its move has changed"
+	}
+	if why := g.whyAbsentMemberHolds(p.view, to); why != "" && !g.representativeTransfer().RestoresSavedData() {
+		return why
 	}
 
 	for _, transfer := range g.moves {

@@ -328,7 +328,9 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 		p.draft.recordUnplaced(key, why)
 		return
 	case hasFiles && target != old.host:
-		p.draft.beginFileTransfer(old, target)
+		if !p.draft.beginFileTransfer(old, target) {
+			p.draft.recordUnplaced(key, "its files cannot leave "+old.Host+"; "+p.scheduler.refusal(a.placementRequestToFollowFiles(old, a.Job.Run.Version)))
+		}
 		return
 	}
 	a.copies = slices.DeleteFunc(a.copies, func(c *copyPlan) bool { return c == old })

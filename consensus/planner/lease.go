@@ -173,7 +173,11 @@ func findCopyOnHost(a *appPlan, n int, h *hostPlan) (*copyPlan, bool) {
 // regrant grants a new lease for a copy on the best host. A leaving copy that no other host
 // takes restarts on its old host.
 func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
-	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
+	version := c.Version
+	if c.Leaving != "" && a.mayAssignCurrentVersion(c) && !c.fitsInPlace(a.Version) && p.scheduler.hasHostFor(c, a.Version) {
+		version = a.Version // at its old version it would return to the host that it has left for the update
+	}
+	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	if p.scheduler.unpinIfDataHostLost(n); c.Leaving != "" {
 		n.avoidHosts = c.Tried
 	} else if !c.mustLeaveForAntiAffinity() {
@@ -187,8 +191,7 @@ func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
 	target := p.scheduler.choose(n)
 	c.host.reserve(a, c.Placement)
 	switch {
-	case target != nil:
-		p.draft.moveTo(c, n.buildPlacement(target, c.Version), leaseMoveReason(a, c))
+	case target != nil && p.draft.moveTo(c, n.buildPlacement(target, version), leaseMoveReason(a, c)):
 	case c.Leaving != "" && c.host.reporting && c.host.obs.Boot != "":
 		p.moves.restartOnOldHost(a, c, n)
 	default:

@@ -107,7 +107,7 @@ func (r *placementRequest) bindToFiles() {
 	}
 
 	last := a.view.byName[a.LastHosts[r.key.N]]
-	if last == nil {
+	if g := a.group; last == nil || g != nil && len(g.homes) > 0 && !g.homes[0].IsOn(last.Host) { // the group was recovered elsewhere
 		return
 	}
 	if r.bindToMounts(r.spec, last); r.home == nil && last.obs.Files[r.key] && !a.isHostLost(last) {
@@ -173,6 +173,15 @@ func (g *appGroup) lastHost(v *meshView) *hostPlan {
 	return nil
 }
 
+// whyAbsentMemberHolds returns why a member without a placement keeps the group from moving to a host, or "". Its files could
+// not follow.
+func (g *appGroup) whyAbsentMemberHolds(v *meshView, to *hostPlan) string {
+	if last := g.lastHost(v); last != nil && last != to {
+		return "a copy of its " + g.String() + " runs nowhere, and has files on " + last.Name + "; start it there first, or give them up with move --empty"
+	}
+	return ""
+}
+
 // mountHomeReason says why a copy stays on the host of its mount, and how a user can change that.
 func mountHomeReason(app, path, host string) string {
 	return app + " writes to " + path + " of " + host + ", and the mesh does not move those files; " +
@@ -212,7 +221,7 @@ func FindFilesOutsideVolumes(s *topology.State, obs topology.Observations, key t
 		copies = a.group.copies()
 	}
 
-	found.Any = a.LastHosts[key.N] != ""
+	found.Any = a.LastHosts[key.N] != "" || a.group != nil && a.group.lastHost(a.view) != nil
 	for _, c := range copies {
 		found.Any = found.Any || c.hasFiles() || c.homePath() != ""
 		for _, path := range c.app.writtenPaths(c.app.Versions[c.Version], c.host, topology.StorageLocal) {

@@ -111,9 +111,7 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 // stopForMove stops a copy so that it can be placed on another host, avoiding the excluded ones. It returns false and
 // changes nothing if no host would take the copy.
 func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, excludedHosts ...string) bool {
-	n := a.placementRequestFor(c.Key(), version, c.Ports)
-	n.moving, n.avoidHosts = true, excludedHosts
-	if p.scheduler.choose(n) == nil || c.whyFilesCannotMove() != "" {
+	if !p.scheduler.hasHostFor(c, version, excludedHosts...) {
 		return false
 	}
 	next := c.Placement
@@ -122,15 +120,25 @@ func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version strin
 	return true
 }
 
+// hasHostFor reports whether some host would take a leaving copy at a version, together with its files.
+func (sc *scheduler) hasHostFor(c *copyPlan, version string, excludedHosts ...string) bool {
+	n := c.app.placementRequestFor(c.Key(), version, c.Ports)
+	n.moving, n.avoidHosts = true, excludedHosts
+	to := sc.choose(n)
+	if to == nil || to == c.host || !c.carriesFiles() {
+		return to != nil
+	}
+	follow, _ := c.requestToFollowFiles(to)
+	return c.whyFilesCannotMove() == "" && to.accepts(follow)
+}
+
 // moveStoppedCopy moves a copy that a user has stopped.
 func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason string) {
 	if x, _ := p.view.state.Transfer(c.Key()); a.Spec.PerHost || !c.isConfirmedStopped() || x.Files || c.whyFilesCannotMove() != "" {
 		return
 	}
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
-	if target := p.scheduler.choose(n); target != nil {
-		p.draft.moveTo(c, n.buildPlacement(target, version), reason)
-	} else {
+	if target := p.scheduler.choose(n); target == nil || !p.draft.moveTo(c, n.buildPlacement(target, version), reason) {
 		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(n))
 	}
 }
@@ -173,10 +181,7 @@ func (p *movePlanner) placeOnNewHost(a *appPlan, c *copyPlan, version string) bo
 		n.avoidHosts = c.Tried
 	}
 	target := p.scheduler.choose(n)
-	if target != nil {
-		p.draft.moveTo(c, n.buildPlacement(target, version), c.Leaving)
-	}
-	return target != nil
+	return target != nil && p.draft.moveTo(c, n.buildPlacement(target, version), c.Leaving)
 }
 
 // restartOnOldHost restarts a leaving copy on its old host, because no other host takes it.

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -95,6 +96,12 @@ func (w *writerWorld) settle() Decision {
 		before := w.State
 		if d := w.round(); w.State == before {
 			return d
+		}
+	}
+	for range 4 {
+		for _, c := range w.round().Commands {
+			text, _ := json.Marshal(c)
+			w.T.Logf("%s", text)
 		}
 	}
 	w.T.Fatal("the mesh does not come to rest")
@@ -499,10 +506,16 @@ func TestFilesOfACopySurviveRandomOperations(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWriterWorld(t, StorageLocal, true, apps...)
 			hosts := []string{"box1", "box2", "box3"}
+			for i, host := range hosts {
+				w.change(host, func(o *HostObs) { o.Memory = int64(i+1) * 4 << 30 })
+			}
 			for step := range 30 {
 				w.operate(rnd, hosts[rnd.IntN(len(hosts))], apps[0], step)
 				for range rnd.IntN(5) {
 					w.round()
+				}
+				if rnd.IntN(4) == 0 {
+					w.settle()
 				}
 			}
 
@@ -511,16 +524,26 @@ func TestFilesOfACopySurviveRandomOperations(t *testing.T) {
 				w.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainNone}})
 			}
 			w.Apply(Command{SetRunning: &SetRunning{App: "db"}})
+			for _, p := range w.State.PlacementsOf("db") { // a move to a host that is too small would wait for ever
+				w.Apply(Command{MoveCopy: &MoveCopy{App: "db", N: p.N, Host: p.Host}})
+			}
+			w.Put(apps[0])
 			w.settle()
 			if _, st := w.why("db"); st.State != AppSteady || len(w.State.Transfers()) > 0 || w.most > apps[0].Copies() {
-				t.Errorf("it is %s (%s), had %d copies, and has the transfers %+v", st.State, st.Why, w.most, w.State.Transfers())
+				t.Errorf("it is %s (%s), had %d copies, and has the transfers %+v: %+v", st.State, st.Why, w.most, w.State.Transfers(), st.Copies)
 			}
 		})
 	}
 }
 
 func (w *writerWorld) operate(rnd *rand.Rand, host string, db intent.App, step int) {
-	switch rnd.IntN(9) {
+	switch rnd.IntN(11) {
+	case 9:
+		if loan := w.Borrow(host, 1); loan.Err == nil {
+			w.Apply(Command{Evict: &Evict{App: "db", Host: host, Why: "evicted", Loan: loan.Loan}})
+		}
+	case 10:
+		w.Apply(Command{SetRunning: &SetRunning{App: "db", N: new(rnd.IntN(2)), Stopped: true}})
 	case 0, 1:
 		w.Apply(Command{MoveCopy: &MoveCopy{App: "db", Host: host}})
 	case 2:
@@ -529,6 +552,7 @@ func (w *writerWorld) operate(rnd *rand.Rand, host string, db intent.App, step i
 		w.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainNone}})
 	case 4:
 		atVersion(fmt.Sprint(step))(&db)
+		db.Resources.Memory = intent.Bytes(1+2*rnd.IntN(3)) << 30 // the largest does not fit on the first host
 		w.Put(db)
 	case 5:
 		w.Apply(Command{SetRunning: &SetRunning{App: "db", Stopped: rnd.IntN(3) == 0}})

@@ -10,6 +10,10 @@ import "slices"
 func (ed *transferEditor) moveGroup(g *ColocationGroup, e *AppEntry, to Host, c MoveCopy) *Rejected {
 	key, homes, moves := CopyKey{c.App, c.N}, ed.state.DataLocationsOf(g), ed.state.TransfersOf(g)
 	away := slices.DeleteFunc(slices.Clone(homes), func(h CopyDataLocation) bool { return h.IsOn(to) })
+	if c.LeavesFiles || c.Empty {
+		ed.forgetLastHosts(g)
+	}
+
 	switch {
 	case c.With != 0:
 		return ed.joinGroupMove(moves, e, to, c)
@@ -108,6 +112,8 @@ func (ed *transferEditor) moveStatelessGroup(g *ColocationGroup, to Host, c Move
 	switch {
 	case c.Empty || c.Restore:
 		return reject(RejectInvalid, "move copy %s: %s has no data", key, g)
+	case len(copies) == 0 && c.LeavesFiles:
+		ed.tx.setLastHost(key, to.Name)
 	case len(copies) == 0:
 		return unknownCopy("move", key)
 	}

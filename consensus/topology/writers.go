@@ -53,6 +53,16 @@ func (t *txn) setLastHost(key CopyKey, host string) {
 	t.setApp(next)
 }
 
+// forgetLastHosts gives up the files that the members of a group have left where they last ran.
+func (ed *transferEditor) forgetLastHosts(g *ColocationGroup) {
+	for _, name := range g.Apps {
+		app, _ := ed.state.App(name)
+		for n := range app.LastHosts { // order does not matter
+			ed.tx.setLastHost(CopyKey{name, n}, "")
+		}
+	}
+}
+
 // markMountHomeKnown sets App.MountHomeKnown for an app that a user declares.
 func (t *txn) markMountHomeKnown(a *App) {
 	a.MountHomeKnown = a.MountHomeKnown || t.state.level >= WriterLevel && a.MayGainMountHome()
