@@ -166,12 +166,11 @@ func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments, p
 	mgr.mu.Lock()
 	pulls := maps.Clone(mgr.inbound)
 	mgr.mu.Unlock()
+	var ended []uint64
 	for id, p := range pulls {
 		if _, ok := wanted[id]; !ok {
 			p.stop()
-			mgr.mu.Lock()
-			delete(mgr.inbound, id)
-			mgr.mu.Unlock()
+			ended = append(ended, id)
 			mgr.log.Info("a transfer of data is over", "copy", p.id.String(), "transfer", id)
 		}
 	}
@@ -188,7 +187,14 @@ func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments, p
 		pulling.Go(func() { p.run(ctx) })
 	}
 
+	// A transfer is reported until its files are in their place, because the leader keeps the copy's placement that long.
 	mgr.installArrivedTransfers(ctx, s)
+	mgr.mu.Lock()
+	for _, id := range ended {
+		delete(mgr.inbound, id)
+	}
+	mgr.mu.Unlock()
+
 	mgr.recordCopiesThatMayMoveAway(s)
 }
 

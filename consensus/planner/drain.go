@@ -107,8 +107,9 @@ func (p *movePlanner) stopUnmovable() {
 			continue
 		}
 		for _, c := range stay[h] {
-			if c.mustReturnToItsHost() && !h.Removing && !p.view.mayUseWriterLevel() {
-				continue // the mesh could not record its host, and would start it elsewhere
+			// Below WriterLevel the mesh cannot record the copy's host, and would start it elsewhere.
+			if c.mustReturnToItsHost() && !h.Removing && !p.view.mayUseWriterLevel() || c.isHandingFilesOver() {
+				continue
 			}
 			if !p.draft.reachedChangeLimit() && !p.draft.blockedByMinReady(c, "waits to leave "+c.Host) {
 				p.draft.removePlacement(c.app, c)

@@ -19,6 +19,14 @@ func (c *copyPlan) carriesFiles() bool {
 	return !c.app.isHostLost(c.host) && (!c.host.hasDiskCordon() || c.isAskedToLeave()) // a broken disk counts as lost
 }
 
+// isHandingFilesOver reports whether the last pass of the copy's transfer has begun, and its new host has yet to put the files
+// in their place. Without the placement, both hosts would set them aside.
+func (c *copyPlan) isHandingFilesOver() bool {
+	transfer, _ := c.app.view.state.Transfer(c.Key())
+	_, uninstalled := c.host.obs.Transfers[c.FilesFrom]
+	return transfer.Files && transfer.Final || uninstalled && !c.app.isHostLost(c.host)
+}
+
 // whyFilesCannotMove returns why the files of a copy keep it on its host, or "".
 func (c *copyPlan) whyFilesCannotMove() string {
 	switch a := c.app; {

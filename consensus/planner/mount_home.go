@@ -90,7 +90,7 @@ func (c *copyPlan) waitsForItsHost() bool {
 // mustReturnToItsHost reports whether a copy that loses its placement may run again only on its present host. That holds for
 // the files of its mounts, and for those of its directory if a drain or a count of 0 stops it.
 func (c *copyPlan) mustReturnToItsHost() bool {
-	if c.Surge || c.app.KeepsData() || c.app.isGroupMoving() {
+	if c.Surge || c.app.KeepsData() || c.app.isGroupStopping() {
 		return false
 	}
 	return c.hasMountHome() || (c.host.MayStop || c.app.IsJob() || c.app.want == 0) && c.carriesFiles()
@@ -110,7 +110,10 @@ func (r *placementRequest) bindToFiles() {
 	if g := a.group; last == nil || g != nil && len(g.homes) > 0 && !g.homes[0].IsOn(last.Host) { // the group was recovered elsewhere
 		return
 	}
-	if r.bindToMounts(r.spec, last); r.home == nil && last.obs.Files[r.key] && !a.isHostLost(last) {
+
+	// A group that has left the host while it was lost does not come back for the files of a directory.
+	groupHasLeft := a.group != nil && a.group.currentHost != nil && a.group.currentHost != last
+	if r.bindToMounts(r.spec, last); r.home == nil && last.obs.Files[r.key] && !a.isHostLost(last) && !groupHasLeft {
 		r.home = homeOn(last, r.key.N)
 	}
 }

@@ -36,6 +36,9 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 		return
 	}
 	for _, c := range slices.Backward(a.scaleDownOrder()[a.want:]) {
+		if c.isHandingFilesOver() || c.changed && c.carriesFiles() { // this decision may have begun a transfer
+			continue
+		}
 		if !p.draft.blockedByMinReady(c, "waits to be removed") {
 			p.draft.removePlacement(a, c)
 		}

@@ -433,6 +433,29 @@ func TestJobFindsItsFilesInEachRun(t *testing.T) {
 	}
 }
 
+func TestCountOfZeroLetsTheHandoverOfFilesEnd(t *testing.T) {
+	w := newWriterWorld(t, StorageLocal, true, NewApp("db", 1))
+	key, to := CopyKey{App: "db"}, w.other(w.onlyHost())
+	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: to}})
+	for x := (Transfer{}); !x.Final; x, _ = w.State.Transfer(key) {
+		w.round()
+	}
+
+	w.Put(NewApp("db", 0))
+	if w.round(); w.onlyHost() != to {
+		t.Fatalf("it is on %s", w.onlyHost())
+	}
+	for _, c := range Decide(w.State, w.obs).Commands { // the new host still reports the transfer
+		w.Must(c)
+	}
+	w.onlyHost()
+	w.settle()
+	w.Put(NewApp("db", 1))
+	if w.settle(); w.onlyHost() != to {
+		t.Errorf("it is on %s, and its files are on %s", w.onlyHost(), to)
+	}
+}
+
 func TestFilesDoNotKeepACopyOnALostHost(t *testing.T) {
 	for shape, apps := range fileWriters() {
 		if shape == "group with data" {
@@ -537,7 +560,12 @@ func TestFilesOfACopySurviveRandomOperations(t *testing.T) {
 }
 
 func (w *writerWorld) operate(rnd *rand.Rand, host string, db intent.App, step int) {
-	switch rnd.IntN(11) {
+	switch rnd.IntN(12) {
+	case 11:
+		if !db.Singleton {
+			db.Count = new(0)
+			w.Put(db)
+		}
 	case 9:
 		if loan := w.Borrow(host, 1); loan.Err == nil {
 			w.Apply(Command{Evict: &Evict{App: "db", Host: host, Why: "evicted", Loan: loan.Loan}})
