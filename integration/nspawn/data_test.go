@@ -73,7 +73,7 @@ func TestRestoredAppWaitsForItsData(t *testing.T) {
 	fresh.says("waits for "+old.Name+", which has its data", "why", "db")
 	fresh.must("ganglion", "move", "db", fresh.Name, "--restore")
 	const dir = dataDir + "/apps/db/0/volumes/files"
-	fresh.says(dir+" is gone; to put files back", "status", "db")
+	fresh.says(dir+" is gone. Put its files back with ganglion cp", "status", "db")
 	fresh.refuses("its data is missing", "restart", "db/0")
 	if started := fresh.told("app.db.>", "started"); len(started) > 0 {
 		t.Fatalf("db has started without its data: %v", started)
