@@ -48,8 +48,6 @@ linters:
       # What is only read, or already broken, has nothing to say when it is closed;
       # files that are written are closed with errors.Join.
       - {source: '\.Close\(\)', linters: [errcheck]}
-      # An alias for a released name needs no comment but its Deprecated line.
-      - {path: '/renamed(_linux)?\.go$', text: should have comment, linters: [revive]}
       # The comments of the event structs are the text of EVENTS.md.
       - {path: '^events/(fields_|names)', linters: [revive]}
 formatters:

@@ -119,11 +119,11 @@ type Seams struct {
 	Network Network         // replaces TCP for listening on and dialling mesh ports
 	Gossip  GossipTransport // replaces the network transport of gossip
 	Driver  workload.Driver
-	Local   net.Listener         // replaces the Unix socket of the local API; the agent closes it
-	Accept  func(topology.Slice) // called with all accepted assignments, in order, before they are applied
+	Local   net.Listener                   // replaces the Unix socket of the local API; the agent closes it
+	Accept  func(topology.HostAssignments) // called with all accepted assignments, in order, before they are applied
 	// Serve simulates a voter that serves wrong assignments. If it returns true, the voter at once sends the returned
 	// assignments to the given host.
-	Serve func(host string) (topology.Slice, bool)
+	Serve func(host string) (topology.HostAssignments, bool)
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)

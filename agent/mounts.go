@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // ErrNotMounted is returned by New while the disk of DataDir is not mounted: an agent that

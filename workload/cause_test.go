@@ -38,7 +38,7 @@ func TestFailureReasonCombinesOutputAndExit(t *testing.T) {
 		{"no db", "no db (exit 1, 5 restarts)", "no db (exit 1, 5 restarts)"}, // remembered
 		{"no db", "exited with code 1 after 2ms; restarted 5 times", "no db (exited with code 1 after 2ms; restarted 5 times)"},
 	} {
-		if got := Reason(c.said, c.why); got != c.want {
+		if got := WithOutputLine(c.why, c.said, parseSavedReason(c.why).isExit()); got != c.want {
 			t.Errorf("%q and %q: %q, want %q", c.said, c.why, got, c.want)
 		}
 	}

@@ -13,15 +13,3 @@ func parseSavedReason(text string) reason {
 	}
 	return reason{text: text}
 }
-
-// Ended reports whether a Status.Why describes an exit.
-//
-// Deprecated: Use Status.WhyIsExit.
-func Ended(statusText string) bool { return parseSavedReason(statusText).isExit() }
-
-// Reason adds a line of a program's output to a Status.Why.
-//
-// Deprecated: Use WithOutputLine.
-func Reason(line, statusText string) string {
-	return WithOutputLine(statusText, line, Ended(statusText))
-}

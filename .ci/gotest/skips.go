@@ -42,7 +42,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"workload/output", "TestFailedRotationTruncatesTheLogAndReturnsAnError", "needs an ordinary user"},
 	{"reflexes/senses", "TestUnits", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
 	{"reflexes/senses", "TestBusyCPUsRaiseTheReportedCPUPressure", "needs a kernel that knows pressure, and one that tells of it"},
-	{"reflexes/senses/procfs", "TestProcFilesOfTheRunningKernelAreParsed", "needs a kernel that knows pressure"},
+	{"internal/lib/procfs", "TestProcFilesOfTheRunningKernelAreParsed", "needs a kernel that knows pressure"},
 	{"reflexes/senses", "TestKernelLog", "needs a kernel log that may be read: containers have none"},
 	{"reflexes/senses", "TestOOMKillInASharedCgroupIsAttributedByTheKernelLog", "needs a kernel log that may be read: containers have none"},
 	{"workload/process", "TestImageSeesTheSameEnvironmentAsUnderDocker", "needs dockerd: make docker runs it"},

@@ -19,9 +19,9 @@ func TestCommandSenseRunsOnlyWhileRequested(t *testing.T) {
 		now := func() reflexes.Uptime { return time.Since(boot) }
 		var heat, other atomic.Int32
 		counting := func(name string, runs *atomic.Int32) senses.SingleTargetSense {
-			c, _ := senses.NewCommand(senses.CommandConfig{Target: name, Interval: time.Second, Now: now, Run: func(context.Context) ([]byte, error) {
+			c, _ := senses.NewCommand(senses.CommandConfig{Target: name, Interval: time.Second, Now: now, Execute: func(context.Context) senses.CommandResult {
 				runs.Add(1)
-				return nil, nil
+				return senses.CommandResult{Started: true, Exited: true}
 			}})
 			return c
 		}

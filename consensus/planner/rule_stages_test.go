@@ -42,9 +42,9 @@ type staged struct {
 type stagedHost struct {
 	zone    string
 	alive   bool
-	since   time.Duration // of the last change between up and down
-	slice   Slice         // the assignments that it last fetched
-	trouble uint64        // Begun of the version that it has trouble with
+	since   time.Duration   // of the last change between up and down
+	slice   HostAssignments // the assignments that it last fetched
+	trouble uint64          // Begun of the version that it has trouble with
 }
 
 func newStaged(t testing.TB, zones ...string) *staged {

@@ -52,7 +52,7 @@ type simHost struct {
 	told       map[CopyKey]CopyObs // the last one, while it is slow
 	toldSlice  uint64
 	since      int // of dead or deaf
-	seen       Slice
+	seen       HostAssignments
 	last       int // when the leader last heard from it
 	labels     map[string]string
 	cpu        float64 // 0: 4

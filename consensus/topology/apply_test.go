@@ -241,7 +241,7 @@ func TestAssignmentsIndexRisesOnlyOnChange(t *testing.T) {
 	}
 }
 
-func snapshotOf(t *testing.T, s Slice) string {
+func snapshotOf(t *testing.T, s HostAssignments) string {
 	t.Helper()
 	s.Index = 0
 	data, err := EncodeStored(s)

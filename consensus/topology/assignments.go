@@ -92,9 +92,6 @@ type HostAssignments struct {
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
 }
 
-// Slice is the former name of HostAssignments. The alias stays because the public type agent.Seams exposes it.
-type Slice = HostAssignments
-
 // AssignmentsOf returns the assignments of a host. For a host that is not enrolled they are empty, with Index 0.
 func (s *State) AssignmentsOf(host string) HostAssignments {
 	builder := hostAssignmentBuilder{s, host}

@@ -17,13 +17,13 @@ import (
 
 // memory records the value of each index, to check that no index is reused.
 type memory struct {
-	generations map[string]string // copy and generation → placement
-	modified    map[string]string // app and modified → declaration
-	slices      map[string]Slice  // last of each host
+	generations map[string]string          // copy and generation → placement
+	modified    map[string]string          // app and modified → declaration
+	slices      map[string]HostAssignments // last of each host
 }
 
 func newMemory() *memory {
-	return &memory{generations: map[string]string{}, modified: map[string]string{}, slices: map[string]Slice{}}
+	return &memory{generations: map[string]string{}, modified: map[string]string{}, slices: map[string]HostAssignments{}}
 }
 
 // look checks a state against all earlier states.

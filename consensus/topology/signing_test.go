@@ -288,7 +288,7 @@ func TestClearedSigningPolicyLeavesNoTraceInSnapshot(t *testing.T) {
 func TestSigningPolicyDecidesWhichPackagesRun(t *testing.T) {
 	pkg := func(digest, key string) Package { return Package{Artifact: digest, Program: "./run", Key: key} }
 	far := Package{Artifact: "https://example.org/x", Digest: digestOf("3"), Program: "./run", Key: "key a"}
-	sl := Slice{Host: "h1", Packages: []Package{
+	sl := HostAssignments{Host: "h1", Packages: []Package{
 		pkg(digestOf("1"), ""), pkg(digestOf("2"), "key a"), far, pkg(digestOf("4"), "key a"), pkg(digestOf("1"), ""),
 	}, Signatures: []Signature{
 		{Digest: digestOf("2"), Key: "key a", Text: "two"}, {Digest: digestOf("3"), Key: "key a", Text: "three"}, {Digest: digestOf("4"), Key: "key b", Text: "four"},

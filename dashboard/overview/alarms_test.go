@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestAlarmKeyIsStableWhenItsTextChanges(t *testing.T) {
@@ -17,8 +18,9 @@ func TestAlarmKeyIsStableWhenItsTextChanges(t *testing.T) {
 	failedTwice.Rollout.Failed, failedTwice.Rollout.Reason = "v2", "it exits"
 	short.Ready, short.Want = 1, 2
 	starting.State, starting.Copies = topology.AppRolling, nil
-	alarms := func(st topology.AppStatus, hosts ...api.Host) Alarms {
-		return AlarmsOf(Input{Apps: []topology.AppStatus{st}, Hosts: hosts}, time.Now())
+	alarms := func(st topology.AppStatus, hosts ...api.Host) health.Alarms {
+		in := Input{Apps: []topology.AppStatus{st}, Hosts: hosts}
+		return health.Diagnose(in.healthInput(), time.Now()).Alarms(health.Critical)
 	}
 	texts := map[string]bool{}
 	for _, st := range []topology.AppStatus{web, held, failedTwice} {

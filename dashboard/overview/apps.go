@@ -19,15 +19,15 @@ import (
 
 // App is one app of an Overview.
 type App struct {
-	Name    string `json:"name"`
-	Project string `json:"project,omitempty"` // name of the group of apps that it was applied with, such as a Compose project
-	Kind    string `json:"kind"`
-	Version string `json:"version"`
-	State   string `json:"state"` // the app's state, followed by the rollout phase if there is one to show
-	Level   Level  `json:"level"`
-	Why     string `json:"why,omitempty"`
-	Ready   int    `json:"ready"`
-	Want    int    `json:"want"`
+	Name    string       `json:"name"`
+	Project string       `json:"project,omitempty"` // name of the group of apps that it was applied with, such as a Compose project
+	Kind    string       `json:"kind"`
+	Version string       `json:"version"`
+	State   string       `json:"state"` // the app's state, followed by the rollout phase if there is one to show
+	Level   health.Level `json:"level"`
+	Why     string       `json:"why,omitempty"`
+	Ready   int          `json:"ready"`
+	Want    int          `json:"want"`
 	Usage
 	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
@@ -118,7 +118,7 @@ func buildApps(in Input, v health.Verdict, now time.Time) []App {
 // sortApps sorts apps by project and name. Projects with troubles come first, and so do the troubled apps within each
 // project.
 func sortApps(apps []App) {
-	worst := map[string]Level{}
+	worst := map[string]health.Level{}
 	for _, a := range apps {
 		if level, ok := worst[a.Project]; !ok || a.Level.Compare(level) < 0 {
 			worst[a.Project] = a.Level
@@ -207,8 +207,8 @@ func addressWithLink(port string, addr netip.AddrPort) Address {
 }
 
 // Restart returns the action that restarts an app, or one copy such as "web/2".
-func Restart(target string) Action {
-	a := Action{Label: "Restart", Question: "Restart " + target + "?"}
+func Restart(target string) health.Action {
+	a := health.Action{Label: "Restart", Question: "Restart " + target + "?"}
 	app, n, one := strings.Cut(target, "/")
 	if a.Path = health.AppActionURLPath(app, "restart"); one {
 		a.Path += "?copy=" + n

@@ -3,12 +3,14 @@ package overview
 import (
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestAppsOfAProjectStayTogether(t *testing.T) {
 	apps := []App{
-		{Name: "blog-web", Project: "blog", Level: Well}, {Name: "db", Project: "shop", Level: Well},
-		{Name: "mail", Level: Well}, {Name: "web", Project: "shop", Level: Critical},
+		{Name: "blog-web", Project: "blog", Level: health.Well}, {Name: "db", Project: "shop", Level: health.Well},
+		{Name: "mail", Level: health.Well}, {Name: "web", Project: "shop", Level: health.Critical},
 	}
 	sortApps(apps)
 	var got []string

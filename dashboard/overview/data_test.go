@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
@@ -73,7 +74,7 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 		for _, l := range w.Losses {
 			got += phrase.JoinSentences(l.Text, l.Command)
 		}
-		if got != tc.want || (w.Level == Well) != (got == "") {
+		if got != tc.want || (w.Level == health.Well) != (got == "") {
 			t.Errorf("%s: %s: %q, want %q", name, w.Level, got, tc.want)
 		}
 		if len(w.Fates) > 0 && w.Fates[0].Why != "" {
@@ -85,7 +86,7 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 func TestOverviewExplainsAnOverdueBackupOrMirrorSync(t *testing.T) {
 	in, d := dataMesh()
 	o := Build(in, now)
-	if c := o.Apps[0].Copies[0]; o.Level != Well || c.Mirror != "on h2, 10 seconds ago" || c.Backup != "in nas, 2 hours ago" {
+	if c := o.Apps[0].Copies[0]; o.Level != health.Well || c.Mirror != "on h2, 10 seconds ago" || c.Backup != "in nas, 2 hours ago" {
 		t.Errorf("%s, %+v", o.Level, c)
 	}
 	in.Apps[0].OneHost = "h1" // a notice must not hide the cause

@@ -6,17 +6,18 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // EventSummary is one event, described in a sentence.
 type EventSummary struct {
-	ID    string    `json:"id"`
-	Time  time.Time `json:"time"`
-	Kind  string    `json:"kind"` // the event's type, such as app.exited
-	Level Level     `json:"level"`
-	Text  string    `json:"text"`
-	App   string    `json:"app,omitempty"`
-	Hosts []string  `json:"hosts,omitempty"` // the hosts that it is about
+	ID    string       `json:"id"`
+	Time  time.Time    `json:"time"`
+	Kind  string       `json:"kind"` // the event's type, such as app.exited
+	Level health.Level `json:"level"`
+	Text  string       `json:"text"`
+	App   string       `json:"app,omitempty"`
+	Hosts []string     `json:"hosts,omitempty"` // the hosts that it is about
 }
 
 // EventLog is a list of event descriptions, the oldest first. Neither the list nor its lines may be changed.
@@ -43,18 +44,18 @@ func NewEventSummary(e events.Event) EventSummary {
 	return EventSummary{ID: e.ID, Time: e.Time, Kind: e.Kind(), Level: severityOfEventKind(e.Kind()), Text: t.Sentence + ".", App: t.App, Hosts: t.Hosts}
 }
 
-func severityOfEventKind(kind string) Level {
+func severityOfEventKind(kind string) health.Level {
 	switch kind {
 	case "host.failed", "host.disk_blocked", "app.needs_human", "rollout.failed", "rollout.held":
-		return Critical
+		return health.Critical
 	case "host.suspect", "host.cordoned", "host.diverted", "host.booted", "host.paused",
 		"app.diverted", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout", "app.files_kept",
 		"rollout.rolledback", "reflex.suppressed", "reflex.reverted", "freeze.frozen", "mesh.missed", "mesh.certificate_failed":
-		return Warning
+		return health.Warning
 	case "host.joined", "host.recovered", "host.vitals", "host.disk_recovered", "host.uncordoned", "host.certificate_renewed", "app.placed", "app.started",
 		"host.undiverted", "app.undiverted", "app.ready", "rollout.started", "rollout.progressed", "rollout.done", "reflex.cleared", "reflex.staged",
 		"intent.applied", "freeze.thawed", "mesh.certificate_issued":
-		return Well
+		return health.Well
 	}
-	return Notice
+	return health.Notice
 }

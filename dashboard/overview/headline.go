@@ -14,7 +14,7 @@ type appCounts struct{ well, unwell, changing, stopped int }
 func countApps(apps []topology.AppStatus, v health.Verdict) (n appCounts) {
 	for _, st := range apps {
 		switch {
-		case v.WorstSeverityOfApp(st) != Well:
+		case v.WorstSeverityOfApp(st) != health.Well:
 			n.unwell++
 		case st.State == topology.AppSteady:
 			n.well++
@@ -31,10 +31,10 @@ func headline(in Input, v health.Verdict) string {
 	n, all := countApps(in.Apps, v), len(in.Apps)
 	switch {
 	case in.leaderlessDetails() != nil:
-		return "The mesh has no leader. " + Printable(in.leaderlessDetails().Source())
+		return "The mesh has no leader. " + phrase.Printable(in.leaderlessDetails().Source())
 	case in.Fault != nil:
 		return "The state of the apps is not known."
-	case health.Worst(v.All) == Critical && v.All[0].App == "":
+	case health.Worst(v.All) == health.Critical && v.All[0].App == "":
 		return v.All[0].Text
 	case all == 0:
 		return "No app is declared."

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 func event(ago time.Duration, host, kind, subject, data string) events.Event {
@@ -106,7 +107,7 @@ func FuzzLine(f *testing.F) {
 		if len(line) > eventtext.Max+len("….") {
 			t.Errorf("%d bytes", len(line))
 		}
-		for _, text := range []string{Printable(line), Printable(data)} {
+		for _, text := range []string{phrase.Printable(line), phrase.Printable(data)} {
 			if !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) || strings.ContainsRune(text, '\u202e') {
 				t.Errorf("%q", text)
 			}

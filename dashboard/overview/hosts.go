@@ -14,17 +14,17 @@ import (
 
 // Host is one host of an Overview.
 type Host struct {
-	Name   string     `json:"name"`
-	Addr   string     `json:"addr"`
-	State  string     `json:"state"` // alive, suspect, lost, left, draining or drained
-	Level  Level      `json:"level"`
-	Role   string     `json:"role"` // leader, voter or agent; empty: not known
-	Labels []string   `json:"labels"`
-	Note   string     `json:"note,omitempty"`
-	CPU    Gauge      `json:"cpu"`
-	Memory Gauge      `json:"memory"`
-	Disk   Gauge      `json:"disk"`
-	Copies []HostCopy `json:"copies"`
+	Name   string       `json:"name"`
+	Addr   string       `json:"addr"`
+	State  string       `json:"state"` // alive, suspect, lost, left, draining or drained
+	Level  health.Level `json:"level"`
+	Role   string       `json:"role"` // leader, voter or agent; empty: not known
+	Labels []string     `json:"labels"`
+	Note   string       `json:"note,omitempty"`
+	CPU    Gauge        `json:"cpu"`
+	Memory Gauge        `json:"memory"`
+	Disk   Gauge        `json:"disk"`
+	Copies []HostCopy   `json:"copies"`
 }
 
 // Gauge is a usage in percent, now and over the last hour.

@@ -18,12 +18,12 @@ type Input struct {
 	Hosts []api.Host
 	Apps  []topology.AppStatus
 	// Fault is set if the last read failed. The fields above then hold older or local answers.
-	Fault *Fault
+	Fault *health.Fault
 
 	Usage   map[CopyOnHost]Usage
-	Traffic map[string]string    // by app; see TrafficRates
-	Outputs map[Failure][]string // the last lines of output
-	Risks   *Risks               // nil: not known yet
+	Traffic map[string]string           // by app; see TrafficRates
+	Outputs map[health.Failure][]string // the last lines of output
+	Risks   *Risks                      // nil: not known yet
 	History *History
 }
 
@@ -64,12 +64,12 @@ type Overview struct {
 
 // Summary is the part of an Overview that answers whether all is well.
 type Summary struct {
-	Mesh     string    `json:"mesh"`
-	Agent    string    `json:"agent"` // the host that was asked
-	Headline string    `json:"headline"`
-	Level    Level     `json:"level"`    // severity of the worst trouble
-	Stale    bool      `json:"stale"`    // whether the apps' status may be out of date
-	Troubles []Trouble `json:"troubles"` // the worst first
+	Mesh     string           `json:"mesh"`
+	Agent    string           `json:"agent"` // the host that was asked
+	Headline string           `json:"headline"`
+	Level    health.Level     `json:"level"`    // severity of the worst trouble
+	Stale    bool             `json:"stale"`    // whether the apps' status may be out of date
+	Troubles []health.Trouble `json:"troubles"` // the worst first
 
 	Leaderless bool `json:"leaderless,omitempty"` // there is no leader, so the apps are shown as the reachable hosts know them
 }
@@ -102,7 +102,7 @@ func DescribeStatus(in Input, target string, now time.Time) []string {
 // hosts the mesh could afford to lose.
 func (in Input) IsHealthyAndStable() bool {
 	in.History, in.Outputs = nil, nil // ignore both: they only add detail, and another goroutine may change them
-	return in.isHealthyAndStable(Judge(in))
+	return in.isHealthyAndStable(health.Diagnose(in.healthInput(), time.Time{}))
 }
 
 func (in Input) isHealthyAndStable(v health.Verdict) bool {
@@ -112,5 +112,5 @@ func (in Input) isHealthyAndStable(v health.Verdict) bool {
 		}
 	}
 	n := countApps(in.Apps, v)
-	return in.Mesh.Held == "" && in.Mesh.Frozen == nil && health.Worst(v.Troubles) != Critical && n.well > 0 && n.unwell+n.changing == 0
+	return in.Mesh.Held == "" && in.Mesh.Frozen == nil && health.Worst(v.Troubles) != health.Critical && n.well > 0 && n.unwell+n.changing == 0
 }

@@ -46,7 +46,7 @@ func fail(st *topology.AppStatus, n int, state topology.CopyState, why string) {
 }
 
 // flat lists each trouble before its effects.
-func flat(o Overview) (all []Trouble) {
+func flat(o Overview) (all []health.Trouble) {
 	for _, t := range o.Troubles {
 		all = append(append(all, t), t.Effects...)
 	}
@@ -101,7 +101,7 @@ critical: App a0 is down: no copy is ready. a0/0: no host has 9GiB. Join a host 
 		"held": {func(in *Input) {
 			in.Apps[0].State, in.Apps[0].Rollout = topology.AppHeld, topology.Rollout{From: "v0", Outcome: topology.OutcomeHeld, Reason: reason}
 			in.Apps[0].FailedCopy = "a0/2"
-			in.Outputs = map[Failure][]string{{App: "a0", Version: "v1", Copy: "a0/2", Reason: reason}: {"its last line"}}
+			in.Outputs = map[health.Failure][]string{{App: "a0", Version: "v1", Copy: "a0/2", Reason: reason}: {"its last line"}}
 		}, `1 of 3 apps is not well.
 warning: Version v1 of a0 failed and is held; 2 of 2 copies are ready. a0/2 on h1: no database (exit 1). its last line Fix it and apply it again, or go back: ganglion rollback a0 [Roll a0 back to version v0?]`},
 		"held first version": {func(in *Input) {
@@ -166,7 +166,7 @@ warning: Apps a0 and a1 are frozen. No copy is moved, no reflex acts, and copies
 warning: Host h1 cannot write to its disk. disk full: free some room
 warning: Hosts h3 and h4 have a problem with a certificate or a key. the certificate of mesh main ends on 2027-01-01: create a new mesh
 warning: Host h2 has almost no disk space left. The disk below data_dir is more than 95 % full. A host with a full disk gets no new copies. Free some space. To remove the packages of earlier versions: ganglion artifact prune`},
-		"no leader": {func(in *Input) { in.Fault, in.Hosts[1].Status = &Fault{NoLeader: true}, hostFailed }, `The state of the apps is not known.
+		"no leader": {func(in *Input) { in.Fault, in.Hosts[1].Status = &health.Fault{NoLeader: true}, hostFailed }, `The state of the apps is not known.
 critical: No leader answers. Voter h2 is missing. Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters. Bring the voters back. This host's own copies: ganglion status --local
 - warning: Host h2 is lost.`},
 		"a name that a shell would run": {func(in *Input) { in.Hosts[9] = api.Host{Name: "x';$(reboot)", Status: hostFailed} }, `All 3 apps are well.
@@ -209,8 +209,8 @@ func TestEveryUnhealthyAppIsListed(t *testing.T) {
 			if a.State != "steady" && !strings.Contains(o.Headline, " of ") && strings.HasSuffix(o.Headline, " well.") && !strings.HasSuffix(o.Headline, "not well.") {
 				t.Fatalf("%s is %s: %s", a.Name, a.State, o.Headline)
 			}
-			told := slices.ContainsFunc(flat(o), func(tr Trouble) bool { return tr.App == a.Name && tr.Level == a.Level && tr.Command != "" })
-			if !told && (a.Level != Well || a.State == "degraded" || a.State == "held") {
+			told := slices.ContainsFunc(flat(o), func(tr health.Trouble) bool { return tr.App == a.Name && tr.Level == a.Level && tr.Command != "" })
+			if !told && (a.Level != health.Well || a.State == "degraded" || a.State == "held") {
 				t.Fatalf("%s is %s:\n%s", a.Name, a.State, words(o))
 			}
 		}
@@ -224,7 +224,7 @@ func TestReasonsShownInTheAppList(t *testing.T) {
 	fail(&in.Apps[1], 0, topology.CopyBackoff, "exit 1")
 	fail(&in.Apps[1], 1, topology.CopyBackoff, "exit 2")
 	for i, want := range []string{"needs a1, which is down; a0/0 on h1: its check fails", "a1/0 on h2: exit 1", "next due at noon"} {
-		if got := Judge(in).Reason(in.Apps[i]); got != want {
+		if got := health.Diagnose(in.healthInput(), time.Time{}).Reason(in.Apps[i]); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -277,7 +277,7 @@ func TestEffectOfLosingHostsIsDescribed(t *testing.T) {
 		Down:  []topology.Down{{Copy: key("a0", 0), Reason: "it has data"}},
 	}}, now)
 	want := []PredictedCopyOutcome{{"a0/0", "h1", "", "it has data"}, {"a0/1", "h2", "", ""}, {"a1/0", "h2", "h3", ""}, {"a2/1", "h1", "", ""}}
-	if w.Text != "Without h1 and h2, 1 copy would move and 3 would be down. App a0 would stop." || w.Level != Critical || !slices.Equal(w.Fates, want) {
+	if w.Text != "Without h1 and h2, 1 copy would move and 3 would be down. App a0 would stop." || w.Level != health.Critical || !slices.Equal(w.Fates, want) {
 		t.Errorf("got %+v", w)
 	}
 }

@@ -7,22 +7,23 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestCertificateProblemsAreListed(t *testing.T) {
 	const now, day = 1_000_000_000, 86400
 	for _, c := range []struct {
 		until, failing int64
-		level          Level
+		level          health.Level
 		text           string
 	}{
 		{0, 0, "", ""},
 		{now + day, 0, "", ""},
-		{0, now - 5, Warning, "a.example.com has no valid certificate."},
-		{0, now - 60, Critical, "a.example.com has no valid certificate."},
-		{now - 1, now - 5, Critical, "a.example.com has no valid certificate."},
-		{now + 20*day, now - day, Warning, "a.example.com needs a new certificate."},
-		{now + 6*day, now - day, Critical, "a.example.com needs a new certificate within a week."},
+		{0, now - 5, health.Warning, "a.example.com has no valid certificate."},
+		{0, now - 60, health.Critical, "a.example.com has no valid certificate."},
+		{now - 1, now - 5, health.Critical, "a.example.com has no valid certificate."},
+		{now + 20*day, now - day, health.Warning, "a.example.com needs a new certificate."},
+		{now + 6*day, now - day, health.Critical, "a.example.com needs a new certificate within a week."},
 	} {
 		r := topology.RouteStatus{Route: intent.Route{Name: "a.example.com", TLS: intent.TLSAuto}, Until: c.until, Failing: c.failing, Why: "port 80 is closed"}
 		got := Build(Input{Apps: []topology.AppStatus{{App: "web", State: topology.AppSteady, Routes: []topology.RouteStatus{r, r}}}}, time.Unix(now, 0)).Troubles

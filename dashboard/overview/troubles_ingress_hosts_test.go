@@ -7,17 +7,18 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestNoReadyIngressIsCritical(t *testing.T) {
 	const taken = `process 7 ("nginx") has port 80, which the ingress needs: stop that program`
-	for other, want := range map[api.IngressReport]Level{{Ready: true}: Warning, {Why: api.IngressStarts}: Warning, {Why: "the host does not report"}: Critical} {
+	for other, want := range map[api.IngressReport]health.Level{{Ready: true}: health.Warning, {Why: api.IngressStarts}: health.Warning, {Why: "the host does not report"}: health.Critical} {
 		o := Build(Input{Hosts: []api.Host{
 			{Name: "h1", Status: hostAlive, Note: taken, Ingress: &api.IngressReport{Why: taken}},
 			{Name: "h2", Status: hostAlive, Ingress: &other},
 			{Name: "h3", Status: hostAlive},
 		}}, time.Time{})
-		if o.Level != want || want == Critical && o.Troubles[0].Why != "Host h1: "+taken+"." {
+		if o.Level != want || want == health.Critical && o.Troubles[0].Why != "Host h1: "+taken+"." {
 			t.Errorf("beside %+v: %s, %+v", other, o.Level, o.Troubles)
 		}
 	}
@@ -26,7 +27,7 @@ func TestNoReadyIngressIsCritical(t *testing.T) {
 func TestRoutesWithoutAnIngressHost(t *testing.T) {
 	web := topology.AppStatus{App: "web", State: topology.AppSteady, Want: 1, Ready: 1, Routes: []topology.RouteStatus{{}}}
 	o := Build(Input{Hosts: []api.Host{{Name: "h1", Status: hostAlive}}, Apps: []topology.AppStatus{web}}, time.Time{})
-	if o.Level != Critical || o.Headline != "No route answers: no host is to run the ingress." {
+	if o.Level != health.Critical || o.Headline != "No route answers: no host is to run the ingress." {
 		t.Errorf("%s: %s", o.Level, o.Headline)
 	}
 }

@@ -6,24 +6,25 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestBlockedLiveProgramsAreListed(t *testing.T) {
 	waits := topology.Hold{Kind: topology.HoldLowering, Why: "it waits"}
 	for _, c := range []struct {
 		program api.LiveStatus
-		level   Level
+		level   health.Level
 		command string
 	}{
-		{api.LiveStatus{}, Well, ""},
-		{api.LiveStatus{Holds: []topology.Hold{waits}}, Well, ""},
-		{api.LiveStatus{Paused: true}, Notice, "ganglion live resume infra"},
-		{api.LiveStatus{Holds: []topology.Hold{waits, {Kind: topology.HoldFailed}}}, Warning, "ganglion live show infra"},
-		{api.LiveStatus{Holds: []topology.Hold{{Kind: topology.HoldApproval}}}, Warning, "ganglion live approve infra"},
+		{api.LiveStatus{}, health.Well, ""},
+		{api.LiveStatus{Holds: []topology.Hold{waits}}, health.Well, ""},
+		{api.LiveStatus{Paused: true}, health.Notice, "ganglion live resume infra"},
+		{api.LiveStatus{Holds: []topology.Hold{waits, {Kind: topology.HoldFailed}}}, health.Warning, "ganglion live show infra"},
+		{api.LiveStatus{Holds: []topology.Hold{{Kind: topology.HoldApproval}}}, health.Warning, "ganglion live approve infra"},
 	} {
 		c.program.Set = "infra"
 		o := Build(Input{Mesh: api.Mesh{Live: []api.LiveStatus{c.program}}}, time.Time{})
-		if o.Level != c.level || c.level != Well && o.Troubles[0].Command != c.command {
+		if o.Level != c.level || c.level != health.Well && o.Troubles[0].Command != c.command {
 			t.Errorf("%+v: %s, %+v", c.program, o.Level, o.Troubles)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 func TestFailedRepositoryMaintenanceIsListed(t *testing.T) {
@@ -13,7 +14,7 @@ func TestFailedRepositoryMaintenanceIsListed(t *testing.T) {
 		{Target: "nas", Kind: topology.ChoreMesh, Late: true},
 		{Target: "well", Kind: topology.ChoreCheck, Running: true},
 	}}}, now)
-	if o.Level != Warning || len(o.Troubles) != 1 {
+	if o.Level != health.Warning || len(o.Troubles) != 1 {
 		t.Fatalf("%s, %+v", o.Level, o.Troubles)
 	}
 	if failed := o.Troubles[0]; failed.Why != "The password is wrong." || failed.Command != "ganglion backup check nas" {

@@ -15,7 +15,7 @@ import (
 // WhatIf describes what would happen if some hosts were lost.
 type WhatIf struct {
 	Text  string                 `json:"text"`
-	Level Level                  `json:"level"`
+	Level health.Level           `json:"level"`
 	Held  string                 `json:"held,omitempty"` // why nothing would move
 	Fates []PredictedCopyOutcome `json:"fates"`          // what would happen to each affected copy
 	Down  []string               `json:"down"`           // the apps that would have no copy left, or no quorum
@@ -34,9 +34,9 @@ type PredictedCopyOutcome struct {
 // DescribeHostLoss describes what would happen if the given hosts were lost, according to the leader's preview p.
 func DescribeHostLoss(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
 	planned := plannedOutcomesByCopy(p)
-	w := WhatIf{Level: Well, Held: phrase.FormatAsSentence(p.Held), Fates: []PredictedCopyOutcome{}, Down: []string{}}
+	w := WhatIf{Level: health.Well, Held: phrase.FormatAsSentence(p.Held), Fates: []PredictedCopyOutcome{}, Down: []string{}}
 	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
-		w.Level = Warning
+		w.Level = health.Warning
 	}
 
 	moves := 0
@@ -61,10 +61,10 @@ func DescribeHostLoss(apps []topology.AppStatus, lost []string, p topology.Previ
 
 	w.Text = "Without " + phrase.List(lost) + ", " + phrase.Count(moves, "copy", "copies") + " would move"
 	if down := len(w.Fates) - moves; down > 0 || p.Held != "" {
-		w.Level, w.Text = Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
+		w.Level, w.Text = health.Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
 	}
 	if n := len(w.Down); n > 0 {
-		w.Level, w.Text = Critical, w.Text+". "+phrase.Plural(n, "App ", "Apps ")+phrase.List(w.Down)+" would stop."+dependentsSentence(apps, w.Down)
+		w.Level, w.Text = health.Critical, w.Text+". "+phrase.Plural(n, "App ", "Apps ")+phrase.List(w.Down)+" would stop."+dependentsSentence(apps, w.Down)
 	} else {
 		w.Text += ". No app would stop."
 	}

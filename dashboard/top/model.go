@@ -7,6 +7,7 @@ import (
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // agentRequests are the requests that a key press can make to the agent. No method blocks.
@@ -14,7 +15,7 @@ type agentRequests interface {
 	showLogs(p *pager, target string)
 	showCausingEvents(p *pager, target string)
 	closePager()
-	runAction(overview.Action)
+	runAction(health.Action)
 }
 
 // actionResult is the result of an action, as a sentence for the footer.
@@ -30,9 +31,9 @@ type model struct {
 	selected string // key of the selected row, so that the selection follows a row that moves
 	openApp  string // the app whose copies are listed
 
-	pager    *pager           // nil: the overview is shown
-	question *overview.Action // the action that waits for confirmation with y
-	message  string           // replaces the key help in the footer until the next key press
+	pager    *pager         // nil: the overview is shown
+	question *health.Action // the action that waits for confirmation with y
+	message  string         // replaces the key help in the footer until the next key press
 }
 
 func (m *model) Init() tea.Cmd { return nil }

@@ -25,12 +25,12 @@ type recorder struct{ acts []string }
 func (*recorder) showLogs(*pager, string)          {}
 func (*recorder) showCausingEvents(*pager, string) {}
 func (*recorder) closePager()                      {}
-func (r *recorder) runAction(a overview.Action)    { r.acts = append(r.acts, a.Path) }
+func (r *recorder) runAction(a health.Action)      { r.acts = append(r.acts, a.Path) }
 
 func meshOf(text string, troubles int, apps ...string) overview.Overview {
 	o := overview.Overview{Summary: overview.Summary{Headline: text}, Story: overview.EventLog{{Text: text}}}
 	for i := range troubles {
-		o.Troubles = append(o.Troubles, overview.Trouble{Level: overview.Warning, Text: fmt.Sprint(i, text), Why: text, App: "a0"})
+		o.Troubles = append(o.Troubles, health.Trouble{Level: health.Warning, Text: fmt.Sprint(i, text), Why: text, App: "a0"})
 	}
 	for _, name := range apps {
 		o.Apps = append(o.Apps, overview.App{Name: name, Why: text, Copies: []overview.Copy{{ID: name + "/0", Why: text}}})

@@ -5,7 +5,7 @@ import (
 
 	"github.com/charmbracelet/x/ansi"
 
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 const maxPagerLines = 2000
@@ -63,5 +63,5 @@ func (p *pager) view(width, height int) (rows []string) {
 }
 
 func wrap(text string, width int) []string {
-	return strings.Split(ansi.Wrap(overview.Printable(text), width, ""), "\n")
+	return strings.Split(ansi.Wrap(phrase.Printable(text), width, ""), "\n")
 }

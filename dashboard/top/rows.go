@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // The sections of the screen, from the top. The events section (story) has no selectable rows.
@@ -23,13 +24,13 @@ const (
 type row struct {
 	section int
 	key     string
-	level   overview.Level
+	level   health.Level
 	cells   []string // the table cells, or paragraphs of text if the row describes a trouble
 	heading string   // a line above the row, if the row is the first of a project
 
 	target  string // the app or the copy that it is about
 	host    string
-	action  *overview.Action
+	action  *health.Action
 	title   string   // title of the details page
 	details []string // lines of the details page; nil for an app's row
 }
@@ -81,7 +82,7 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 // maxEffects bounds how many effects are listed below a trouble. The trouble's details page lists all.
 const maxEffects = 3
 
-func troubleRow(t overview.Trouble) row {
+func troubleRow(t health.Trouble) row {
 	advice := strings.TrimSpace(t.Advice + " " + t.Command)
 	if t.Action != nil {
 		advice += " (or press a)"
@@ -105,7 +106,7 @@ func troubleRow(t overview.Trouble) row {
 
 func copyRow(c overview.Copy) row {
 	r := row{
-		section: sectionApps, key: "copy " + c.ID, level: overview.Well, target: c.ID, title: "Copy " + c.ID,
+		section: sectionApps, key: "copy " + c.ID, level: health.Well, target: c.ID, title: "Copy " + c.ID,
 		cells: []string{
 			"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State,
 			c.Version, formatCPU(c.CPU), formatBytes(c.Memory), c.Address.Text, c.Why,

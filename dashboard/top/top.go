@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // Run draws on the terminal until the user quits or ctx ends.
@@ -80,7 +81,7 @@ func (a *agent) showCausingEvents(p *pager, target string) {
 	})
 }
 
-func (a *agent) runAction(action overview.Action) {
+func (a *agent) runAction(action health.Action) {
 	a.calls.Go(func() {
 		result := actionResult(action.Label + ": the mesh has accepted it.")
 		if err := watch.PostAction(a.ctx, a.client, action.Path, action.Body, nil); err != nil {

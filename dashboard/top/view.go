@@ -9,7 +9,8 @@ import (
 	tea "charm.land/bubbletea/v2"
 	"github.com/charmbracelet/x/ansi"
 
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // The smallest screen that fits a line of each section.
@@ -22,11 +23,11 @@ const (
 	reverse = "7"
 )
 
-var levels = map[overview.Level]struct{ word, style string }{
-	overview.Critical: {"CRIT", "31"},
-	overview.Warning:  {"WARN", "33"},
-	overview.Notice:   {"note", ""},
-	overview.Well:     {"OK", ""},
+var levels = map[health.Level]struct{ word, style string }{
+	health.Critical: {"CRIT", "31"},
+	health.Warning:  {"WARN", "33"},
+	health.Notice:   {"note", ""},
+	health.Well:     {"OK", ""},
 }
 
 // line is one line of the screen. Its text is made printable and cut to the width when it is drawn.
@@ -39,7 +40,7 @@ func (m *model) View() tea.View {
 	lines := m.lines()
 	texts := make([]string, len(lines))
 	for i, l := range lines {
-		if texts[i] = ansi.Truncate(overview.Printable(l.text), m.width, "…"); l.style != "" {
+		if texts[i] = ansi.Truncate(phrase.Printable(l.text), m.width, "…"); l.style != "" {
 			texts[i] = "\x1b[" + l.style + "m" + texts[i] + "\x1b[m"
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
@@ -65,9 +66,9 @@ const outputLines = 6
 // followFailedVersionLogs reads the last output of each failed version, once.
 func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 	for awaitSignal(ctx, w.readOutputs) {
-		in, outputs := w.input(), map[overview.Failure][]string{}
+		in, outputs := w.input(), map[health.Failure][]string{}
 		for _, st := range in.Apps {
-			f, failed := overview.FailureOf(st)
+			f, failed := health.FailureOf(st)
 			if lines, ok := in.Outputs[f]; ok {
 				outputs[f] = lines
 			} else if failed && in.Fault == nil {
@@ -82,7 +83,7 @@ func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 
 // lastOutput returns the last log lines of a failed version. It returns nothing if the logs have disappeared along with the
 // copy or its host. That is acceptable, because the rollout's error message includes one log line anyway.
-func (w *watcher) lastOutput(ctx context.Context, f overview.Failure) (lines []string) {
+func (w *watcher) lastOutput(ctx context.Context, f health.Failure) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	query := client.LogOptions{Version: f.Version, Tail: outputLines}

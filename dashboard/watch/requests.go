@@ -13,6 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // WhatIf asks the leader what the loss of hosts would do. It changes nothing.
@@ -44,13 +46,13 @@ func DescribeStatus(ctx context.Context, mesh *client.Client, target string, cau
 
 	reads := mesh.Stale()
 	if in.Apps, _, err = reads.Apps(leaderCtx, ""); reads.Leaderless != nil {
-		in.Fault = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}
+		in.Fault = &health.Fault{NoLeader: true, Leaderless: reads.Leaderless}
 		in.Hosts, err = reads.Hosts(ctx)
 	} else if err == nil {
 		in.Mesh, _ = mesh.Mesh(ctx) // ignore an error: the result is needed only to suggest a remedy
 		in.Hosts, err = mesh.Hosts(ctx)
 	} else if leaderCtx.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
-		in.Fault = &overview.Fault{NoLeader: true}
+		in.Fault = &health.Fault{NoLeader: true}
 		in.Hosts, err = mesh.Local().Hosts(ctx)
 	}
 	if err != nil {
@@ -128,7 +130,7 @@ func Output(ctx context.Context, mesh *client.Client, target string, query clien
 			if len(text) > maxOutputLine {
 				text = text[:maxOutputLine] + "…"
 			}
-			lines = append(lines, OutputLine{chunk.Copy, overview.Printable(text), chunk.Error != "", chunk.Start})
+			lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(text), chunk.Error != "", chunk.Start})
 		}
 		if len(lines) > 0 && !yield(lines) {
 			break

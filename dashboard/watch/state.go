@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
@@ -111,9 +112,9 @@ func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) 
 	}
 
 	w.update(func(in *overview.Input) {
-		var fault *overview.Fault
+		var fault *health.Fault
 		if reads.Leaderless != nil {
-			fault, hosts = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}, withLastKnownHostDetails(hosts, in.Hosts)
+			fault, hosts = &health.Fault{NoLeader: true, Leaderless: reads.Leaderless}, withLastKnownHostDetails(hosts, in.Hosts)
 			s.cursor = ""
 		}
 		in.Agent, in.Mesh, in.Hosts, in.Apps, in.Fault = agent, mesh, hosts, s.apps, fault
@@ -137,15 +138,15 @@ func (w *watcher) readHostsWithoutLeader(ctx context.Context) {
 	switch {
 	case ctx.Err() != nil: // cancelled, normally because the leader's answer has arrived: discard this fallback
 	case err != nil && reading.Err() != nil:
-		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: "it hangs, or its host is overloaded"} })
+		w.update(func(in *overview.Input) { in.Fault = &health.Fault{Error: "it hangs, or its host is overloaded"} })
 	case err != nil:
-		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
+		w.update(func(in *overview.Input) { in.Fault = &health.Fault{Error: err.Error()} })
 	default:
 		w.update(func(in *overview.Input) {
 			// Use this agent's view only as a last resort. If the overview already shows a status merged from all reachable
 			// hosts, keep that.
 			if !isLeaderless(*in) {
-				in.Agent, in.Hosts, in.Fault = agent, withLastKnownHostDetails(hosts, in.Hosts), &overview.Fault{NoLeader: true}
+				in.Agent, in.Hosts, in.Fault = agent, withLastKnownHostDetails(hosts, in.Hosts), &health.Fault{NoLeader: true}
 			}
 		})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
@@ -194,7 +195,7 @@ func awaitTrouble(m *Mesh, cause string) {
 			return err
 		}
 		o := overview.Build(in, time.Now())
-		if o.Level != overview.Critical || !strings.HasPrefix(o.Troubles[0].Text, "No host holds 10.0.9.9") ||
+		if o.Level != health.Critical || !strings.HasPrefix(o.Troubles[0].Text, "No host holds 10.0.9.9") ||
 			!strings.Contains(o.Troubles[0].Why, cause) || strings.Contains(strings.ReplaceAll(o.Headline, "not well", ""), "well") {
 			return fmt.Errorf("want %q in %+v", cause, o.Summary)
 		}

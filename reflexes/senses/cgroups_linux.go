@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // cgroupDirs holds the directories of the control groups that belong to one copy alone. A field is empty if the copy
@@ -23,7 +23,7 @@ type cgroupDirs struct {
 type cgroupFinder struct {
 	proc        string
 	hierarchies []procfs.Hierarchy
-	self        procfs.Groups
+	self        procfs.CgroupPaths
 }
 
 func newCgroupFinder(proc string) (*cgroupFinder, error) {
@@ -35,7 +35,7 @@ func newCgroupFinder(proc string) (*cgroupFinder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find control groups: %w", err)
 	}
-	return &cgroupFinder{proc: proc, hierarchies: procfs.ParseHierarchies(string(mounts)), self: procfs.ParseGroups(string(self))}, nil
+	return &cgroupFinder{proc: proc, hierarchies: procfs.ParseHierarchies(string(mounts)), self: procfs.ParseCgroupPaths(string(self))}, nil
 }
 
 // find returns the cgroups in which a process's resource usage can be measured. It leaves out any cgroup that also contains
@@ -46,7 +46,7 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 		return cgroupDirs{}, err
 	}
 
-	g := procfs.ParseGroups(string(b))
+	g := procfs.ParseCgroupPaths(string(b))
 	dir := func(controller string) string {
 		path, agentPath := g.V1(controller), f.self.V1(controller)
 		if controller == "" {

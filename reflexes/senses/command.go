@@ -19,8 +19,6 @@ type CommandConfig struct {
 	Target string
 	// Execute runs the command once, until it exits or ctx ends; required.
 	Execute func(ctx context.Context) CommandResult
-	// Deprecated: Use Execute.
-	Run func(ctx context.Context) ([]byte, error)
 	// Interval is the time from one start of the command to the next, from 100 ms to 1 min. Default: 10 s.
 	Interval time.Duration
 	// Now is the boot clock; required.
@@ -38,9 +36,6 @@ type CommandResult struct {
 }
 
 func (c *CommandConfig) validate() error {
-	if c.Execute == nil && c.Run != nil {
-		c.Execute = c.executeByRun
-	}
 	c.Interval = orDefault(c.Interval, 10*time.Second)
 	switch {
 	case c.Now == nil:

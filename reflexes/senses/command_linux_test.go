@@ -16,10 +16,19 @@ func script(t testing.TB, text string) (c *Command, dir string) {
 	dir = t.TempDir()
 	return must[*Command](t)(NewCommand(CommandConfig{
 		Target: "x", Now: bootNow, Interval: 100 * time.Millisecond,
-		Run: func(ctx context.Context) ([]byte, error) {
-			return exec.CommandContext(ctx, "/bin/sh", "-c", text, "sh", dir).Output()
-		},
+		Execute: execute("/bin/sh", "-c", text, "sh", dir),
 	})), dir
+}
+
+func execute(program string, args ...string) func(context.Context) CommandResult {
+	return func(ctx context.Context) CommandResult {
+		cmd := exec.CommandContext(ctx, program, args...)
+		out, err := cmd.Output()
+		if cmd.ProcessState == nil {
+			return CommandResult{Cause: err.Error()}
+		}
+		return CommandResult{Started: true, Exited: cmd.ProcessState.Exited(), Status: cmd.ProcessState.ExitCode(), Stdout: out}
+	}
 }
 
 func TestCommandReportsItsOutput(t *testing.T) {
@@ -48,11 +57,11 @@ func TestCommandReportsItsOutput(t *testing.T) {
 // fact.
 func TestStoppingACommandSensorCancelsItsRunningCommand(t *testing.T) {
 	begun, ended := make(chan struct{}), make(chan struct{})
-	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: func(ctx context.Context) CommandResult {
 		close(begun)
 		<-ctx.Done()
 		close(ended)
-		return nil, ctx.Err()
+		return CommandResult{Started: true, Cause: ctx.Err().Error()}
 	}}))
 	e := listen(t, c)
 	<-begun
@@ -64,9 +73,7 @@ func TestStoppingACommandSensorCancelsItsRunningCommand(t *testing.T) {
 }
 
 func TestSenseWithAMissingProgramReportsAnErrorAndNoValues(t *testing.T) {
-	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
-		return exec.CommandContext(ctx, "/nowhere/to be found").Output()
-	}}))
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: execute("/nowhere/to be found")}))
 	e := listen(t, c)
 	e.waitFor(reflexes.SenseError, "x", func(v reflexes.Value) bool { return strings.Contains(v.AsString(), "/nowhere/to be found") })
 	for _, f := range e.all() {
@@ -77,7 +84,7 @@ func TestSenseWithAMissingProgramReportsAnErrorAndNoValues(t *testing.T) {
 }
 
 func TestCommandSenseReportsExitStatusAndLastStderrLine(t *testing.T) {
-	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: says("")}))
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: says("")}))
 	five := []byte("5\n")
 	for _, tt := range []struct {
 		result CommandResult
@@ -103,7 +110,7 @@ func TestCommandSenseReportsExitStatusAndLastStderrLine(t *testing.T) {
 }
 
 func TestCommandOutputIsConvertedToReadings(t *testing.T) {
-	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: says("")}))
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: says("")}))
 	long := strings.Repeat("ä", 500)
 	for out, want := range map[string]struct {
 		text  string
@@ -131,12 +138,12 @@ func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 }
 
 // says returns a command that only prints text.
-func says(text string) func(context.Context) ([]byte, error) {
-	return func(context.Context) ([]byte, error) { return []byte(text), nil }
+func says(text string) func(context.Context) CommandResult {
+	return func(context.Context) CommandResult { return CommandResult{Started: true, Exited: true, Stdout: []byte(text)} }
 }
 
 func TestNewCommandRefusesInvalidConfig(t *testing.T) {
-	good := CommandConfig{Target: "x", Now: bootNow, Run: says("")}
+	good := CommandConfig{Target: "x", Now: bootNow, Execute: says("")}
 	if _, err := NewCommand(good); err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +151,7 @@ func TestNewCommandRefusesInvalidConfig(t *testing.T) {
 		"no clock":   func(c *CommandConfig) { c.Now = nil },
 		"no name":    func(c *CommandConfig) { c.Target = "" },
 		"a bad name": func(c *CommandConfig) { c.Target = "../x" },
-		"no command": func(c *CommandConfig) { c.Run = nil },
+		"no command": func(c *CommandConfig) { c.Execute = nil },
 		"too often":  func(c *CommandConfig) { c.Interval = time.Millisecond },
 	} {
 		cfg := good

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/reflexes"
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // CopyPressure reports the share of time that a copy's tasks wait for CPU, memory or

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // These limit the rate at which kernel messages are read, to bound the cost of a message storm. The kernel reports if

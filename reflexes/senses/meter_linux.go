@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // Meter measures the CPU and memory use of copies on request. It keeps no file open and does nothing between requests.

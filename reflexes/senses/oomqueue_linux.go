@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // oomVictim is a process that the OOM killer has chosen or killed.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
 	"github.com/ganglion-mesh/ganglion/reflexes"
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // oomCounter reads the kernel's count of OOM kills in one memory cgroup.

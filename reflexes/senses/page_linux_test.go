@@ -59,7 +59,7 @@ func sensesTable(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	senses = append(senses, must[*Command](t)(NewCommand(CommandConfig{Target: "x", Run: says(""), Now: bootNow})), newFiles(t, "/x"), newEvents(t, nil))
+	senses = append(senses, must[*Command](t)(NewCommand(CommandConfig{Target: "x", Execute: says(""), Now: bootNow})), newFiles(t, "/x"), newEvents(t, nil))
 	var b strings.Builder
 	b.WriteString("\n| sense | variables | source | needs | without that |\n|---|---|---|---|---|\n")
 	for _, s := range senses {

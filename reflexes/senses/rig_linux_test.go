@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // patience bounds waits that take milliseconds on an idle machine.

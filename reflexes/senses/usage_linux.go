@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/reflexes"
-	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 )
 
 // CopiesConfig configures the senses that measure individual copies: NewUsage, NewCopyPressure and NewOOM.

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // survivor types commands on one host of a mesh in virtual time.
@@ -130,10 +131,10 @@ func TestOverviewWithoutAQuorum(t *testing.T) {
 		defer cancel()
 		var shown overview.Overview
 		watch.Run(ctx, client.New(client.Config{Agent: m.Host("h1").Client}), func(o overview.Overview) { shown = o })
-		says := slices.ContainsFunc(shown.Troubles, func(t overview.Trouble) bool {
+		says := slices.ContainsFunc(shown.Troubles, func(t health.Trouble) bool {
 			return t.Text == "No leader: 2 of 3 voters are lost (h2, h3)." && t.Command == "ganglion recover --lost h2,h3"
 		})
-		if !says || !shown.Leaderless || shown.Level != overview.Critical || len(shown.Apps) != 2 || len(shown.Hosts) != 3 {
+		if !says || !shown.Leaderless || shown.Level != health.Critical || len(shown.Apps) != 2 || len(shown.Hosts) != 3 {
 			t.Errorf("%+v", shown)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // errChanges signals that a plan or diff found changes. Its text is empty, so that only the exit code shows it.
@@ -100,7 +101,7 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	} else {
 		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.isWide())
 		for _, l := range loss.Losses {
-			fmt.Fprintln(c.out, overview.Printable(strings.TrimSpace(l.Text+" "+l.Command)))
+			fmt.Fprintln(c.out, phrase.Printable(strings.TrimSpace(l.Text+" "+l.Command)))
 		}
 		if loss.Text != "" && len(args)+len(req.Drain) == 0 {
 			fmt.Fprintln(c.out, loss.Text) // the same summary as the dashboard shows

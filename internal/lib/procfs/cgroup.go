@@ -1,4 +1,3 @@
-// Package procfs reads the mounts and the control groups of a process from the kernel's text files.
 package procfs
 
 import (

@@ -186,7 +186,7 @@ func TestParseMountsAndCgroups(t *testing.T) {
 	if d, ok := hs[2].Dir("/docker/y"); ok {
 		t.Errorf("a group that is not seen here: %s", d)
 	}
-	g := ParseGroups("5:cpu,cpuacct:/a\n4:memory:/b:c\n1:name=systemd:/s\n0::/u\nnonsense\n3:pids:relative\n")
+	g := ParseCgroupPaths("5:cpu,cpuacct:/a\n4:memory:/b:c\n1:name=systemd:/s\n0::/u\nnonsense\n3:pids:relative\n")
 	if g.V2() != "/u" || g.V1("memory") != "/b:c" || g.V1("cpuacct") != "/a" || g.V1("pids") != "" {
 		t.Errorf("%+v", g)
 	}
@@ -265,7 +265,7 @@ func FuzzParsers(f *testing.F) {
 		_, _ = Number(b)
 		_, _, _ = ParseFileNr(b)
 		_, _ = Field(b, "oom_kill")
-		g := ParseGroups(string(b))
+		g := ParseCgroupPaths(string(b))
 		for _, h := range ParseHierarchies(string(b)) {
 			if d, ok := h.Dir(g.V2()); ok && g.V2() != "" && !strings.HasPrefix(d, strings.TrimSuffix(h.Point, "/")) && h.Point == "/sys/fs/cgroup" {
 				t.Errorf("%s of %+v", d, h)

@@ -1,6 +1,0 @@
-package leader
-
-// This file keeps the names that earlier releases exported.
-
-// Deprecated: Use UnreadyCopy.
-type Unready = UnreadyCopy
