@@ -98,7 +98,7 @@ demo: build
 .PHONY: docs
 docs:
 	$(HEAVY) -count=1 -run '^Test(ReferencePageMatches|ManualShowsRealOutput|EventReferenceMatches|DocsListThe|AccessToEveryRoute)' -p 1 \
-	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/health ./events ./reflexes ./reflexes/senses -update
+	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/troubles ./events ./reflexes ./reflexes/senses -update
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
 screenshots: deps
@@ -112,7 +112,7 @@ screenshots: deps
 soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime mission
-	GANGLION_TEST_SEED_FACTOR=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
+	GANGLION_TEST_SEED_FACTOR=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./internal/mesh/leases
 	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestRuleActionsStayWithinTheActionBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestHostKeepsManagingCopiesOnAFullDiskAndRecovers$$' -timeout 0 ./agent
@@ -241,12 +241,12 @@ movein: deps deps-compose
 # Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
 # real mesh of three hosts with stand-in images, twice. TESTFLAGS may have -only PATTERN and -hosts N.
 compose: deps
-	$(HEAVY) -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
+	$(HEAVY) -count=1 -run '^TestReadsADirectory' ./internal/load/compose/model -projects $(abspath $(PROJECTS))
 	$(HEAVY) -count=1 -v -run '^TestComposeProjectsRunAsDeclaredOrAreRefusedCleanly$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker: deps-docker
-	$(HEAVY) -count=1 -v -run '^TestImageSeesTheSameEnvironmentAsUnderDocker$$' ./workload/process -docker
+	$(HEAVY) -count=1 -v -run '^TestImageSeesTheSameEnvironmentAsUnderDocker$$' ./internal/workload/process -docker
 
 # Random edits and the life of one project, under docker compose and under ganglion. The engine has namespaces of its own.
 life: deps deps-compose
@@ -276,7 +276,7 @@ qemu: deps-qemu
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # of the lineage of data, and of what holds reflexes back, each of which tests must catch.
 mutants:
-	$(HEAVY) -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./agent/reflexer ./reflexes ./integration/virtual -mutants
+	$(HEAVY) -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./internal/network/floating ./internal/data/volumes ./internal/mesh/leases ./agent/internal/reflexer ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:

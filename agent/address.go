@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/workload/vip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 const (
@@ -42,8 +42,8 @@ type addressWatch struct {
 
 // observeInterfaces takes the current interfaces. It returns the new address to advertise, nil if
 // unchanged, and the longest time until the next call.
-func (w *addressWatch) observeInterfaces(interfaces []hostaddr.Interface, now time.Time) (next net.IP, recheckAfter time.Duration) {
-	present, rank := false, hostaddr.RankNone
+func (w *addressWatch) observeInterfaces(interfaces []address.Interface, now time.Time) (next net.IP, recheckAfter time.Duration) {
+	present, rank := false, address.RankNone
 	for _, i := range interfaces {
 		if slices.ContainsFunc(i.Addrs, w.ip.Equal) {
 			present, rank, w.lastInterface = true, max(rank, i.Rank(w.ip)), i.Name
@@ -52,8 +52,8 @@ func (w *addressWatch) observeInterfaces(interfaces []hostaddr.Interface, now ti
 
 	// Keep the advertised address while an interface has it. The exception is an address on a bridge, which may be replaced
 	// by a better one. Also keep an address that no interface ever had, as behind NAT.
-	best, bestRank := hostaddr.Best(interfaces)
-	if present && (!w.mayChange || rank > hostaddr.RankBridge || bestRank <= hostaddr.RankBridge) || !present && !w.everPresent {
+	best, bestRank := address.Best(interfaces)
+	if present && (!w.mayChange || rank > address.RankBridge || bestRank <= address.RankBridge) || !present && !w.everPresent {
 		w.everPresent, w.missingSince, w.gone = w.everPresent || present, time.Time{}, false
 		return nil, pollInterval
 	}
@@ -78,8 +78,8 @@ func (w *addressWatch) observeInterfaces(interfaces []hostaddr.Interface, now ti
 }
 
 // isOnLastUsedInterface reports whether ip is on the interface that last had the advertised address.
-func (w *addressWatch) isOnLastUsedInterface(interfaces []hostaddr.Interface, ip net.IP) bool {
-	return slices.ContainsFunc(interfaces, func(i hostaddr.Interface) bool {
+func (w *addressWatch) isOnLastUsedInterface(interfaces []address.Interface, ip net.IP) bool {
+	return slices.ContainsFunc(interfaces, func(i address.Interface) bool {
 		return i.Name == w.lastInterface && slices.ContainsFunc(i.Addrs, ip.Equal)
 	})
 }
@@ -136,11 +136,11 @@ func (u *advertisedAddressUpdater) run(ctx context.Context) error {
 	w := addressWatch{ip: net.ParseIP(u.self.IP()), mayChange: u.cfg.addressMayChange, everPresent: u.cfg.addressMayChange}
 	for {
 		recheckAfter := pollInterval
-		if found, err := hostaddr.Interfaces(); err != nil {
+		if found, err := address.Interfaces(); err != nil {
 			u.log.Warn("list the addresses of this host", "error", err)
 		} else {
 			var next net.IP
-			next, recheckAfter = w.observeInterfaces(hostaddr.RestrictToNetwork(u.withoutFloatingAddresses(found), u.network), time.Now())
+			next, recheckAfter = w.observeInterfaces(address.RestrictToNetwork(u.withoutFloatingAddresses(found), u.network), time.Now())
 			if next != nil {
 				u.moveTo(next.String())
 			}
@@ -170,18 +170,18 @@ func (u *advertisedAddressUpdater) run(ctx context.Context) error {
 func (u *advertisedAddressUpdater) updateMissingIPWarning(w *addressWatch) {
 	switch {
 	case !w.gone:
-		u.warnings.Set(health.HostNetwork, "address", "")
+		u.warnings.Set(troubles.HostNetwork, "address", "")
 	case w.mayChange:
-		u.warnings.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
+		u.warnings.Set(troubles.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
-		u.warnings.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+
+		u.warnings.Set(troubles.HostNetwork, "address", "advertise or bind is "+w.ip.String()+
 			", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 
 // withoutFloatingAddresses strips floating IP addresses from the given interfaces, in place. A floating address moves
 // between hosts on failover, so it must not be advertised as this host's own.
-func (u *advertisedAddressUpdater) withoutFloatingAddresses(interfaces []hostaddr.Interface) []hostaddr.Interface {
+func (u *advertisedAddressUpdater) withoutFloatingAddresses(interfaces []address.Interface) []address.Interface {
 	for i := range interfaces {
 		interfaces[i].Addrs = slices.DeleteFunc(interfaces[i].Addrs, func(ip net.IP) bool {
 			a, ok := netip.AddrFromSlice(ip)
@@ -195,7 +195,7 @@ func (u *advertisedAddressUpdater) withoutFloatingAddresses(interfaces []hostadd
 // addresses may have changed since the agent was configured.
 func (c *Config) findAdvertiseIP(network netip.Prefix) string {
 	if c.addressMayChange {
-		if ip, err := hostaddr.Choose(c.Bind, network); err == nil {
+		if ip, err := address.Choose(c.Bind, network); err == nil {
 			return ip
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 )
 
 // Each case lists the changes of the advertised address by second: an address is advertised from
@@ -35,16 +35,16 @@ func TestAdvertisedAddressFollowsInterfaceChanges(t *testing.T) {
 		w := addressWatch{ip: net.ParseIP(c.ip), mayChange: !c.set, everPresent: !c.set}
 		now, wake, gone := time.Now(), time.Duration(0), false
 		for s := range 20 {
-			i := hostaddr.Interface{Name: "eth0"}
+			i := address.Interface{Name: "eth0"}
 			for _, a := range strings.Fields(c.has[min(s, len(c.has)-1)]) {
 				i.Addrs = append(i.Addrs, net.ParseIP(a))
 			}
-			docker := hostaddr.Interface{Name: "docker0"}
+			docker := address.Interface{Name: "docker0"}
 			if len(i.Addrs) > 0 && i.Addrs[0].String() == bridge {
-				docker = hostaddr.Interface{Name: "docker0", Addrs: i.Addrs[:1], Bridge: true}
+				docker = address.Interface{Name: "docker0", Addrs: i.Addrs[:1], Bridge: true}
 				i.Addrs = i.Addrs[1:]
 			}
-			next, again := w.observeInterfaces([]hostaddr.Interface{i, docker}, now)
+			next, again := w.observeInterfaces([]address.Interface{i, docker}, now)
 			got := ""
 			switch {
 			case next != nil:

@@ -19,14 +19,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/server"
-	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/trust"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // ErrLeft is returned by Run when the host has left its mesh and forgotten its
@@ -148,11 +148,11 @@ func (a *Agent) Run(ctx context.Context) error {
 		if err := netns.Remove(a.cfg.copyNetworksConfig(nil)); err != nil {
 			a.cfg.Logger.Warn("leave the mesh", "error", err)
 		}
-		if err := services.RemoveNetworkSetup(a.cfg.serviceAddressSettings()); err != nil {
+		if err := network.RemoveNetworkSetup(a.cfg.serviceAddressSettings()); err != nil {
 			a.cfg.Logger.Warn("remove service addresses", "error", err)
 		}
 		err = errors.Join(ErrLeft, a.depart(errors.Is(err, leaving.ErrRemoved)))
-	case errors.Is(err, duplicate.ErrIdentityGivenUp), errors.Is(err, errRenamed):
+	case errors.Is(err, clones.ErrIdentityGivenUp), errors.Is(err, errRenamed):
 		err = ErrIdentity
 	}
 	return errors.Join(err, a.driver.close(), a.store.close())

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // aheadCheckInterval is the time between two checks of whether this host's assignments are newer than the leader's. The
@@ -32,9 +32,9 @@ func (w *assignmentWatch) warnWhileAheadOfLeader(ctx context.Context, watchFaile
 			watchFailed.Store(true)
 		case assigned.Index > 0 && areAssignmentsOlder(assigned, stored): // index 0 means that the host is not on the mesh's roster
 			watchFailed.Store(true)
-			w.warnings.Set(health.HostFault, "assignments", aheadNote)
+			w.warnings.Set(troubles.HostFault, "assignments", aheadNote)
 		default:
-			w.warnings.Set(health.HostFault, "assignments", "")
+			w.warnings.Set(troubles.HostFault, "assignments", "")
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 // confirmTimeout is how long a starting host waits for a leader to confirm its stored assignments. After that, the host
@@ -96,7 +96,7 @@ func (w *assignmentWatch) awaitGossipAdmission(ctx context.Context) error {
 		changed := w.pool.Changed()
 		joined, err := w.pool.JoinState()
 		switch {
-		case duplicate.IsNameRefused(err):
+		case clones.IsNameRefused(err):
 			return err
 		case joined || len(w.pool.PendingJoinAddrs()) == 0:
 			return nil
@@ -115,7 +115,7 @@ func (w *assignmentWatch) awaitGossipAdmission(ctx context.Context) error {
 // machine may run the same copies.
 func (w *assignmentWatch) isNameInUse() bool {
 	_, err := w.pool.JoinState()
-	return duplicate.IsNameRefused(err)
+	return clones.IsNameRefused(err)
 }
 
 // startCopiesAfterLeaderTimeout lets a host start its copies when no leader is reachable. It calls startCopies after

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 // removeLocksOfKilledRestics frees the backup repositories from the locks that this host's restic processes have left

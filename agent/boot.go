@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
-	"github.com/ganglion-mesh/ganglion/workload/process"
+	"github.com/ganglion-mesh/ganglion/internal/workload/process"
 )
 
 // lastBootRecord records the boot of the host during which an agent last ran.

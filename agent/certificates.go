@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/certificates"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates"
 )
 
 func (m *meshMember) certificatesConfig() certificates.Config {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // errClaimed is the error for a second init or join on this host. The first request has saved an identity on disk, which

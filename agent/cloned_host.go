@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // errRenamed makes the agent stop once an identity conflict with another machine is resolved. Either this host has joined
@@ -25,7 +25,7 @@ var errRenamed = errors.New("the host has another identity")
 // clonedHost is the state of a machine whose identity another machine uses. The machine is not a member, and runs
 // nothing until a user resolves the conflict.
 type clonedHost struct {
-	duplicate.IdentityConflict
+	clones.IdentityConflict
 	agent       *Agent
 	id          *trust.Identity
 	connections *mesh.HostConnections
@@ -39,7 +39,7 @@ type clonedHost struct {
 
 // loadCloneRecord returns the clone state if this host has recorded that another machine uses id, and nil otherwise.
 func (a *Agent) loadCloneRecord(id *trust.Identity) (*clonedHost, error) {
-	var d duplicate.IdentityConflict
+	var d clones.IdentityConflict
 	if err := durable.ReadOrQuarantine(a.store.path(fileDuplicate), fileFormat, &d, a.cfg.Logger,
 		"the host looks again for another machine with its identity"); err != nil || d.HostID != id.Credentials().HostID {
 		return nil, err
@@ -87,14 +87,14 @@ func (c *clonedHost) announceUntilResolved(ctx context.Context) error {
 			return nil
 		case err := <-c.exitErr:
 			return err
-		case <-time.After(duplicate.Heartbeat):
+		case <-time.After(clones.Heartbeat):
 		}
 	}
 }
 
 // findOriginalMachine returns the address of another machine that uses the identity, or "" if none answers.
 func (c *clonedHost) findOriginalMachine(ctx context.Context) string {
-	return duplicate.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, false)
+	return clones.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, false)
 }
 
 // join resolves the identity conflict of a cloned machine. If the request has a new host name, the machine enrols with a new
@@ -158,7 +158,7 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	duplicate.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, true)
+	clones.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, true)
 
 	// Save the new identity last. A crash in between then leaves a host without a mesh, and never the old host's state under
 	// the new identity.

@@ -15,21 +15,21 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/metrics"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
+	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/bootclock"
-	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network/floating"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
 
 // Config is the agent's configuration: the keys of agent.hcl, and the parts that tests replace.
@@ -128,7 +128,7 @@ type Seams struct {
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
 	// Interfaces fakes the kernel calls that add floating IP addresses to network interfaces and remove them.
-	Interfaces addresses.Kernel
+	Interfaces floating.Kernel
 	// HostStops reports whether the host is shutting down. If it is nil, the agent asks PID 1.
 	HostStops func() bool
 	// AgentStops reports whether the agent is being stopped rather than restarted. If it is nil, the agent asks PID 1.
@@ -314,7 +314,7 @@ func (c *Config) fillDefaults() error {
 	}
 	if c.Advertise == "" {
 		c.addressMayChange = net.ParseIP(c.Bind).IsUnspecified()
-		c.Advertise, err = hostaddr.Choose(c.Bind, netip.Prefix{})
+		c.Advertise, err = address.Choose(c.Bind, netip.Prefix{})
 	}
 	return err
 }
@@ -328,7 +328,7 @@ func (c *Config) gossipSeeds() []string {
 	}
 	var out []string
 	for _, seed := range c.Seeds {
-		if host, _, err := net.SplitHostPort(hostaddr.WithPort(seed, port)); err == nil && host != "" {
+		if host, _, err := net.SplitHostPort(address.WithPort(seed, port)); err == nil && host != "" {
 			out = append(out, net.JoinHostPort(host, strconv.Itoa(port)))
 		}
 	}

@@ -3,9 +3,9 @@ package agent
 import (
 	"maps"
 
-	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // appCreationIndexByCopy lists the copy directories that this mesh may remove: those of copies that it placed here. The value is the
@@ -21,7 +21,7 @@ func (c appCreationIndexByCopy) withAssignedCopies(placed []topology.Assignment)
 	if next == nil {
 		next = appCreationIndexByCopy{}
 	}
-	for _, a := range data.WithSharedVolumeOwners(placed) {
+	for _, a := range volumes.WithSharedVolumeOwners(placed) {
 		if key := a.Placement.Key(); next[key] == 0 {
 			next[key] = a.Created
 		}
@@ -37,7 +37,7 @@ func (c appCreationIndexByCopy) isFromDeletedApp(key topology.CopyKey, created u
 }
 
 // clearDirOfDeletedApp calls clear if the copy's directory belongs to an earlier app of the same name, and then records the
-// directory as the new app's. It implements data.Config.Earlier.
+// directory as the new app's. It implements volumes.Config.Earlier.
 func (s *assignmentStore) clearDirOfDeletedApp(id workload.CopyID, created uint64, clear func() error) error {
 	key := topology.CopyKey(id)
 	if !s.stored().Kept.isFromDeletedApp(key, created) {
@@ -71,7 +71,7 @@ func (s *assignmentStore) forgetCopyDirs(purged appCreationIndexByCopy) error {
 	})
 }
 
-// copiesWithoutVolumes implements data.FileWatch.Copies.
+// copiesWithoutVolumes implements volumes.FileWatch.Copies.
 func (s *assignmentStore) copiesWithoutVolumes() map[workload.CopyID]bool {
 	stored := s.stored()
 	copies := make(map[workload.CopyID]bool, len(stored.Kept))

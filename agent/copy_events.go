@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // copyEventRecorder records the events of copies together with their causes. It also passes them to the engine that runs

@@ -2,9 +2,9 @@ package agent
 
 import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/cordon"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 func (m *meshMember) newCordonManager() *cordon.Manager {

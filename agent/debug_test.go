@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo/debuginfotest"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo/debuginfotest"
+	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
 )
 
 // TestDebugArchiveContainsNoSecrets plants a canary wherever a user may put a password, and has real programs

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // departure records how this host's last membership ended. It is stored until the host is a member again.

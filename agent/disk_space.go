@@ -6,12 +6,12 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // diskNote is the key of the host note about a disk that refuses writes.
@@ -21,8 +21,8 @@ const diskNote = "disk"
 // disk by stopping, changing or deleting apps, and each of those needs a write to this log.
 const raftLogFile = dirRaft + "/raft/log.db"
 
-func (m *meshMember) newDiskSpaceMonitor() *room.DiskMonitor {
-	return room.New(room.Config{
+func (m *meshMember) newDiskSpaceMonitor() *diskwatch.DiskMonitor {
+	return diskwatch.New(diskwatch.Config{
 		Dir: m.store.dir, Grows: []string{m.store.path(raftLogFile)}, Changed: m.diskStateChanged, Logger: m.log,
 		Low: func(lacks int64) { m.cache.packages.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.Seams.Disk,
 	})
@@ -30,15 +30,15 @@ func (m *meshMember) newDiskSpaceMonitor() *room.DiskMonitor {
 
 // diskStateChanged emits one event when the disk begins to refuse writes, and one when it recovers. On recovery it saves
 // the state that could not be written.
-func (m *meshMember) diskStateChanged(c room.DiskStateChange) {
+func (m *meshMember) diskStateChanged(c diskwatch.DiskStateChange) {
 	m.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
-		m.warnings.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
+		m.warnings.Set(troubles.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
 		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
 		return
 	}
-	m.warnings.Set(health.HostDisk, diskNote, "")
+	m.warnings.Set(troubles.HostDisk, diskNote, "")
 	m.events.emit(events.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
 	if err := m.copies.SaveLocallyStoppedCopies(); err != nil {
 		m.log.Warn("save local state after the disk recovered", "error", err)
@@ -70,6 +70,6 @@ func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
 	if most.Scratch == 0 {
 		return nil
 	}
-	return mesh.WarningsFromTexts(health.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: delete them with ganglion exec, or update the app",
+	return mesh.WarningsFromTexts(troubles.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: delete them with ganglion exec, or update the app",
 		most.App, topology.DataSize(most.Scratch), most.ScratchDir))
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 func TestFullDiskWarningNamesContainerScratchFiles(t *testing.T) {

@@ -10,16 +10,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/container"
-	"github.com/ganglion-mesh/ganglion/workload/keeper"
-	"github.com/ganglion-mesh/ganglion/workload/output"
-	"github.com/ganglion-mesh/ganglion/workload/pauses"
-	"github.com/ganglion-mesh/ganglion/workload/process"
-	"github.com/ganglion-mesh/ganglion/workload/program"
-	"github.com/ganglion-mesh/ganglion/workload/removed"
-	"github.com/ganglion-mesh/ganglion/workload/systemd"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/container"
+	"github.com/ganglion-mesh/ganglion/internal/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
+	"github.com/ganglion-mesh/ganglion/internal/workload/pauses"
+	"github.com/ganglion-mesh/ganglion/internal/workload/process"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
+	"github.com/ganglion-mesh/ganglion/internal/workload/removed"
+	"github.com/ganglion-mesh/ganglion/internal/workload/systemd"
 )
 
 // hostDriver is the driver of this host with its stores and capabilities.
@@ -59,7 +59,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		kept := removed.Open(apps)
 		dirs, ok := d.(workload.Dirs)
 		if !ok {
-			dirs = data.DefaultDirLayout{Apps: apps, Removed: kept}
+			dirs = volumes.DefaultDirLayout{Apps: apps, Removed: kept}
 		}
 		return hostDriver{
 			name: "test", driver: d, canSwitchUser: true, imageArch: cfg.Seams.arch(), run: waitForContextEnd, close: func() error { return nil },

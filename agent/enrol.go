@@ -6,10 +6,10 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
-	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // maxJoinAddrs bounds the addresses in a request to join.
@@ -44,10 +44,10 @@ func (c *Config) addrsForJoinRequest() (addrs []netip.Addr, advertise netip.Addr
 		return nil, advertise
 	}
 	if !c.addressMayChange {
-		advertise = hostaddr.FromIP(net.ParseIP(c.Advertise))
+		advertise = address.FromIP(net.ParseIP(c.Advertise))
 	}
-	found, _ := hostaddr.Interfaces() // on an error, no addresses are sent and the seed host skips its address check
-	addrs = hostaddr.AddrsRankedAtLeast(found, hostaddr.RankBridge)
+	found, _ := address.Interfaces() // on an error, no addresses are sent and the seed host skips its address check
+	addrs = address.AddrsRankedAtLeast(found, address.RankBridge)
 	return addrs[:min(len(addrs), maxJoinAddrs)], advertise
 }
 
@@ -57,10 +57,10 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 	if !c.addressMayChange {
 		return nil
 	}
-	found, _ := hostaddr.Interfaces() // an error is harmless: hosts usually join through the advertised address
-	for _, addr := range hostaddr.AddrsRankedAtLeast(found, hostaddr.RankPrivate) {
+	found, _ := address.Interfaces() // an error is harmless: hosts usually join through the advertised address
+	for _, addr := range address.AddrsRankedAtLeast(found, address.RankPrivate) {
 		if addr.String() != self.IP() {
-			seeds = append(seeds, hostaddr.WithPort(addr.String(), self.Port))
+			seeds = append(seeds, address.WithPort(addr.String(), self.Port))
 		}
 	}
 	return seeds
@@ -72,17 +72,17 @@ func (c *Config) saveMeshNetwork(st *store, memberAddrs []string) error {
 	if !c.addressMayChange {
 		return nil
 	}
-	found, err := hostaddr.Interfaces()
+	found, err := address.Interfaces()
 	if err != nil {
 		return fmt.Errorf("list addresses: %w; set advertise", err)
 	}
 	var sources []net.IP
 	for _, p := range memberAddrs {
 		if at, err := netip.ParseAddrPort(p); err == nil {
-			sources = append(sources, hostaddr.RouteSource(at.Addr()))
+			sources = append(sources, address.RouteSource(at.Addr()))
 		}
 	}
-	if network := hostaddr.MeshNetwork(found, sources); network.IsValid() {
+	if network := address.MeshNetwork(found, sources); network.IsValid() {
 		return st.save(fileNetwork, network)
 	}
 	return st.remove(fileNetwork) // left by an interrupted join

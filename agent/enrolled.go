@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // loadAdmittedIdentity returns the identity on this host's disk, or nil if there is none. Without an identity, it removes the

@@ -3,8 +3,8 @@ package agent
 import (
 	"log/slog"
 
-	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
@@ -12,7 +12,7 @@ import (
 // safe for concurrent use.
 type eventLog struct {
 	recorder    *events.Recorder
-	diskMonitor *room.DiskMonitor
+	diskMonitor *diskwatch.DiskMonitor
 	log         *slog.Logger
 }
 

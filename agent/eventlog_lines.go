@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/eventtext"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 )
 
 // copyEventsToAgentLog copies events to the agent's log, starting at the given sequence number, until ctx ends. It reads them from the

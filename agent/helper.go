@@ -6,15 +6,15 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/ganglion-mesh/ganglion/agent/ingress"
-	"github.com/ganglion-mesh/ganglion/agent/services/forward"
-	"github.com/ganglion-mesh/ganglion/agent/upgrade"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/upgrade"
+	"github.com/ganglion-mesh/ganglion/internal/ingress"
 	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
-	"github.com/ganglion-mesh/ganglion/workload/container"
-	"github.com/ganglion-mesh/ganglion/workload/hook"
-	"github.com/ganglion-mesh/ganglion/workload/keeper"
-	"github.com/ganglion-mesh/ganglion/workload/output"
-	"github.com/ganglion-mesh/ganglion/workload/pauses"
+	"github.com/ganglion-mesh/ganglion/internal/network/forward"
+	"github.com/ganglion-mesh/ganglion/internal/workload/container"
+	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
+	"github.com/ganglion-mesh/ganglion/internal/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
+	"github.com/ganglion-mesh/ganglion/internal/workload/pauses"
 )
 
 // runsHelpers is set once RunHelper has returned. It is global because it describes the program, not one agent.

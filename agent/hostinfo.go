@@ -5,12 +5,12 @@ import (
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/natsserver"
-	"github.com/ganglion-mesh/ganglion/agent/reach"
-	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
+	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
 // hostInfo implements server.Host.
@@ -21,8 +21,8 @@ type hostInfo struct {
 	prober       *mesh.PortProber
 	driver       hostDriver
 	decommission *leaving.Manager
-	guard        *duplicate.CloneDetector
-	diskMonitor  *room.DiskMonitor
+	guard        *clones.CloneDetector
+	diskMonitor  *diskwatch.DiskMonitor
 	nats         *natsserver.Manager
 	router       *mesh.Router
 }

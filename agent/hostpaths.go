@@ -4,11 +4,11 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/systemd"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/systemd"
 )
 
 // newHostPathsGuard returns the guard of host_paths. The guard forbids mounts of the directories that hold keys, secrets and
@@ -39,5 +39,5 @@ func (m *meshMember) newHostPathsGuard() *hostpaths.Guard {
 // sharedVolumes implements copies.Volumes.
 type sharedVolumes struct {
 	workload.Dirs
-	*data.Manager
+	*volumes.Manager
 }

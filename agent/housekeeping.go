@@ -11,16 +11,16 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/trust"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // housekeepingEvery is how often the host looks for files of deleted apps.
@@ -35,8 +35,8 @@ type housekeeper struct {
 	warnings    *mesh.HostWarnings
 	assignments *assignmentStore
 	copies      *copies.Manager
-	data        *data.Manager
-	guard       *duplicate.CloneDetector
+	data        *volumes.Manager
+	guard       *clones.CloneDetector
 	log         *slog.Logger
 }
 
@@ -52,7 +52,7 @@ func (h *housekeeper) run(ctx context.Context) error {
 			}
 		}
 		h.guard.ExpireCloneWarning()
-		h.warnings.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
+		h.warnings.Set(troubles.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
 		h.clearRetiredDirs(ctx)
 		h.purgeDeletedApps(ctx)
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/enrolment"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 func TestWarningAppearsBeforeTheMeshCACertificateExpires(t *testing.T) {

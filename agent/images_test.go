@@ -13,12 +13,12 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // layerWith returns a layer with executable files that all hold the account of the user app.

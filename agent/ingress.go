@@ -3,21 +3,21 @@ package agent
 import (
 	"net"
 
-	"github.com/ganglion-mesh/ganglion/agent/ingress"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/ingress"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // newIngress builds the part that runs this host's ingress.
-func (m *meshMember) newIngress(directory *services.ServiceDirectory) *ingress.Manager {
+func (m *meshMember) newIngress(directory *network.ServiceDirectory) *ingress.Manager {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Routes: m.cfg.Seams.Routes, Logger: m.log,
 		Rerouted: func() { wakeup.Send(m.failing.Changed) },
 		Reported: func(fault string) {
-			m.warnings.Set(health.HostIngress, "ingress", fault)
+			m.warnings.Set(troubles.HostIngress, "ingress", fault)
 			m.decommission.Wake()
 			wakeup.Send(m.reportNow)
 		},

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // watchIngressReadiness notifies the keeper of floating addresses whether this host is ready to hold the ingress's floating
@@ -26,6 +26,6 @@ func (m *meshMember) watchIngressReadiness(ctx context.Context) error {
 func (r *hostReportBuilder) addIngressAddressProblem(rep *api.Report) {
 	if why, own := r.reflexes.Addresses().IngressAddressProblem(); why != "" {
 		rep.Address = &api.AddressReport{Why: why, Own: own}
-		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: health.HostIngress, Text: "cannot hold the address of the ingress: " + why})
+		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: troubles.HostIngress, Text: "cannot hold the address of the ingress: " + why})
 	}
 }

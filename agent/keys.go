@@ -4,18 +4,18 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/hostaddr"
-	"github.com/ganglion-mesh/ganglion/agent/keys"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // newKeyManager builds the part that renews this host's certificate and follows rotations of the gossip key.
 func newKeyManager(m *meshMember, onHostRemoved func(topology.HostAssignments) error) *keys.Manager {
 	seeds := make([]string, len(m.cfg.Seeds))
 	for i, seed := range m.cfg.Seeds {
-		seeds[i] = hostaddr.WithPort(seed, DefaultPorts().Mesh)
+		seeds[i] = address.WithPort(seed, DefaultPorts().Mesh)
 	}
 	return keys.New(keys.Config{
 		Mesh: m.membership(), Assignments: m.assignments, Notes: m.warnings, Ring: m.ring, Invite: m.invite,

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
 )
 
 // service is a part of the agent with its own goroutine. run blocks until ctx ends or the part fails.
@@ -55,7 +55,7 @@ func runServices(ctx context.Context, log *slog.Logger, services []service) erro
 	case <-ctx.Done():
 	case e := <-failed:
 		first = fmt.Errorf("%s: %w", e.name, e.err)
-		if errors.Is(e.err, leaving.ErrLeft) || errors.Is(e.err, duplicate.ErrIdentityGivenUp) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
+		if errors.Is(e.err, leaving.ErrLeft) || errors.Is(e.err, clones.ErrIdentityGivenUp) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
 			break
 		}
 		log.Error("a part of the agent cannot go on", "part", e.name, "error", e.err)

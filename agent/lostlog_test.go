@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // The only voter of a mesh loses its log. Its copies run on, nothing is decided from an

@@ -5,8 +5,8 @@ import (
 	"context"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/maintenance"
-	"github.com/ganglion-mesh/ganglion/agent/upgrade"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/upgrade"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"

@@ -12,41 +12,40 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/backups"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/failing"
-	"github.com/ganglion-mesh/ganglion/agent/freeze"
-	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
-	"github.com/ganglion-mesh/ganglion/agent/ingress"
-	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/internal/loads"
-	"github.com/ganglion-mesh/ganglion/agent/internal/maintenance"
-	"github.com/ganglion-mesh/ganglion/agent/internal/proofs"
-	"github.com/ganglion-mesh/ganglion/agent/keys"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/mirrors"
-	"github.com/ganglion-mesh/ganglion/agent/natsserver"
-	"github.com/ganglion-mesh/ganglion/agent/notifier"
-	"github.com/ganglion-mesh/ganglion/agent/programs"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/samples"
-	"github.com/ganglion-mesh/ganglion/agent/server"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/agent/trials"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/cordon"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
+	"github.com/ganglion-mesh/ganglion/agent/internal/notifier"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
+	"github.com/ganglion-mesh/ganglion/internal/data/dumps"
+	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
+	"github.com/ganglion-mesh/ganglion/internal/data/proofs"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
+	"github.com/ganglion-mesh/ganglion/internal/ingress"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/live"
+	"github.com/ganglion-mesh/ganglion/internal/live/samples"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // The subdirectories of data_dir that a host uses once it belongs to a mesh.
@@ -107,25 +106,25 @@ type meshMember struct {
 	cache          *packageCache
 	secrets        hostSecrets
 	boot           *rebootDetector
-	data           *data.Manager
+	data           *volumes.Manager
 	mirrors        *mirrors.Manager
 	prover         *proofs.Prover
-	dumpLoader     *loads.Loader
-	diskUsageMeter *data.DiskUsageMeter
-	fileWatch      *data.FileWatch
+	dumpLoader     *dumps.Loader
+	diskUsageMeter *volumes.DiskUsageMeter
+	fileWatch      *volumes.FileWatch
 	paths          *hostpaths.Guard
 	copies         *copies.Manager
 	usage          usageMeter
 	scrapes        samples.Scrapes
-	names          *services.NamesTableCache
-	services       *services.Manager
+	names          *network.NamesTableCache
+	services       *network.Manager
 	ingress        *ingress.Manager
-	trials         *trials.RolloutRequestCounter
-	failing        *failing.ErrorRateMonitor
+	trials         *errorrate.RolloutRequestCounter
+	failing        *errorrate.ErrorRateMonitor
 	leaseHolder    *leaseHolder
 	decommission   *leaving.Manager
 	maintenance    *maintenance.Runner
-	cloneDetector  *duplicate.CloneDetector
+	cloneDetector  *clones.CloneDetector
 
 	cordon        *cordon.Manager
 	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see api.ReportAck
@@ -139,7 +138,7 @@ type meshMember struct {
 
 	// The control plane: the leader's loop, the background services around it, and the API server.
 	leader   *leader.Leader
-	programs *programs.Runner
+	programs *live.Runner
 	backups  *backups.Manager
 	notifier *notifier.Notifier
 	reflexes *reflexer.Runtime
@@ -158,7 +157,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	boot, _ := m.self.Clock()
 	m.boot = newRebootDetector(st, boot)
 	m.warnings = mesh.NewHostWarnings(m.log, m.reportNow)
-	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
+	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(troubles.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	m.cordon, m.yieldChanged = m.newCordonManager(), make(chan struct{}, 1)
 
@@ -193,7 +192,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	m.buildAPIServer()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
-		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.warnings.Set(health.HostEvents, "events", note) },
+		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.warnings.Set(troubles.HostEvents, "events", note) },
 	})
 	if err != nil {
 		return nil, err
@@ -305,7 +304,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		parts = append(parts, service{"room on the disk", m.events.diskMonitor.Run})
 	}
 	if m.cfg.AllowHostBlocks {
-		m.warnings.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
+		m.warnings.Set(troubles.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
 	if !m.cfg.Seams.NoNATS {

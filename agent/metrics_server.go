@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/metrics"
+	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // metricsServer is the HTTP server for metrics and health checks. It listens on Config.HTTP, even before the host joins a mesh. It
@@ -100,10 +100,10 @@ func (ms *metricsServer) Snapshot() *metrics.Snapshot {
 	return s
 }
 
-func meshMetrics(input health.Input, obs topology.Observations, peers []consensus.Peer) *metrics.MeshSnapshot {
+func meshMetrics(input troubles.Input, obs topology.Observations, peers []consensus.Peer) *metrics.MeshSnapshot {
 	out := &metrics.MeshSnapshot{
 		Apps: input.Apps, Hosts: map[string]bool{}, GateClosed: obs.GateShut, BackupChores: input.Mesh.BackupChores, Addresses: input.Mesh.Addresses,
-		Verdict: health.Diagnose(input, time.Now()),
+		Verdict: troubles.Diagnose(input, time.Now()),
 	}
 	for name, h := range obs.Hosts {
 		out.Hosts[name] = h.Alive

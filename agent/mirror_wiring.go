@@ -7,16 +7,16 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/backups"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/internal/loads"
-	"github.com/ganglion-mesh/ganglion/agent/internal/proofs"
-	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
+	"github.com/ganglion-mesh/ganglion/internal/data/dumps"
+	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
+	"github.com/ganglion-mesh/ganglion/internal/data/proofs"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // secretTimeout is how long a backup waits for the voters to send the secrets of its target.
@@ -37,7 +37,7 @@ func (m *meshMember) openDataAndMirrors() (err error) {
 			return m.copies.RunBackupDumpCommand(ctx, id, argv, w)
 		},
 	}
-	if m.data, err = data.New(cfg); err == nil {
+	if m.data, err = volumes.New(cfg); err == nil {
 		m.mirrors = m.data.Mirrors
 	}
 	return err
@@ -59,14 +59,14 @@ func (m *meshMember) newProver() *proofs.Prover {
 func (m *meshMember) lastBackupOf(ctx context.Context, key topology.CopyKey) (topology.BackupStatus, error) {
 	var app topology.AppStatus
 	err := m.connections.Client(m.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {key.App}}, &app)
-	if b := health.DataOf(app, key.String()).Backup; b != nil {
+	if b := troubles.DataOf(app, key.String()).Backup; b != nil {
 		return *b, err
 	}
 	return topology.BackupStatus{}, err
 }
 
-func (m *meshMember) newDumpLoader() *loads.Loader {
-	return loads.New(loads.Config{
+func (m *meshMember) newDumpLoader() *dumps.Loader {
+	return dumps.New(dumps.Config{
 		Dir: m.store.path(dirLoads), Repository: m.backupRepository, Report: m.reportRestoreResult, Logger: m.log,
 		Load: func(ctx context.Context, id workload.CopyID, dir string) error {
 			return m.copies.ImportBackupDump(ctx, id, dir)

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 func TestMissingMountIsFoundInFstab(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
 )
 
 func (h *hostInfo) NATS(callerRights topology.Rights, dialledAddr string) api.NATS {

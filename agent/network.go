@@ -5,8 +5,8 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
 )
 
 // Network is how the mesh port is opened and reached. Tests replace it to run

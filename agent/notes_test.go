@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // TestHostWarningsAreSetAndCleared sets notes from two parts of one agent: the mesh and the host itself
@@ -30,9 +30,9 @@ func TestHostWarningsAreSetAndCleared(t *testing.T) {
 		}
 	}
 	notes := h.agent.member.Load().warnings
-	notes.Set(health.HostDisk, "disk", "the disk is full")
-	notes.Set(health.HostClock, "clock", "the clock stands still")
+	notes.Set(troubles.HostDisk, "disk", "the disk is full")
+	notes.Set(troubles.HostClock, "clock", "the clock stands still")
 	shows("the clock stands still; the disk is full")
-	notes.Set(health.HostClock, "clock", "")
+	notes.Set(troubles.HostClock, "clock", "")
 	shows("the disk is full")
 }

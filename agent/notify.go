@@ -3,10 +3,10 @@ package agent
 import (
 	"context"
 
-	"github.com/ganglion-mesh/ganglion/agent/notifier"
+	"github.com/ganglion-mesh/ganglion/agent/internal/notifier"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // fileAlerts is the file of the alerts that this host has sent about a lost leader. It is deleted once they have been
@@ -34,7 +34,7 @@ func (m *meshMember) newNotifier() *notifier.Notifier {
 
 // healthInput returns the leader's view of the mesh, its hosts and its apps. The result ok is false if this host is not the
 // leader. It is also false just after an election, because every app looks degraded until the hosts have reported.
-func (m *meshMember) healthInput(ctx context.Context, state *topology.State) (input health.Input, ok bool) {
+func (m *meshMember) healthInput(ctx context.Context, state *topology.State) (input troubles.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
 		input.Mesh, input.Hosts, input.Apps = m.api.MeshOverview(ctx, state)
 	}

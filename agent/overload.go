@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 const overloadNote = "its agent lacks CPU time, so it reports and probes less often and waits longer for others; " +
@@ -33,7 +33,7 @@ func (w *overloadWatch) run(ctx context.Context) error {
 		if slowdown > 1 {
 			note = overloadNote
 		}
-		w.warnings.Set(health.HostOverloaded, "overload", note)
+		w.warnings.Set(troubles.HostOverloaded, "overload", note)
 	})
 	return nil
 }

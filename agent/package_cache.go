@@ -14,16 +14,16 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/program"
-	"github.com/ganglion-mesh/ganglion/workload/signature"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/packages"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // packageCache decides which packages this host keeps, and where it fetches them.
@@ -89,7 +89,7 @@ func (pc *packageCache) setDiskShortageWarning(short bool) {
 		text = "no space for a package below " + pc.store.path(dirArtifacts) +
 			", and removing earlier versions does not make enough: free some room or enlarge the disk"
 	}
-	pc.warnings.Set(health.HostFault, "packages", text)
+	pc.warnings.Set(troubles.HostFault, "packages", text)
 }
 
 // updateWantedPackages gives the package manager the list of packages that this host needs now. It runs before the copies

@@ -5,12 +5,12 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/forward"
-	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/network/forward"
+	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/docstest"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // TestReferencePageMatchesTheCode lists the ports with the defaults that the code has.

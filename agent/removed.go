@@ -5,12 +5,12 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/removed"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/removed"
 )
 
 const (
@@ -38,18 +38,18 @@ func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
 		}
 
 		m := a.member.Load()
-		freedSpace, onFullDisk := data.Expiry{
+		freedSpace, onFullDisk := volumes.Expiry{
 			Store: a.driver.removed, Logger: a.cfg.Logger,
 			Needed:     func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntryInUse(e) },
 			Superseded: func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntrySuperseded(ctx, e) },
 			Deleted: func(e removed.Entry, early bool) {
-				if id, ok := data.CopyOfTrashEntry(e); ok && m != nil {
+				if id, ok := volumes.CopyOfTrashEntry(e); ok && m != nil {
 					m.events.emit(events.New(events.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataDeleted{Path: e.Path, Early: early}))
 				}
 			},
 		}.Run()
 		if m != nil {
-			m.warnings.Set(health.HostKeptData, "kept data", describeKeptDataOnFullDisk(onFullDisk))
+			m.warnings.Set(troubles.HostKeptData, "kept data", describeKeptDataOnFullDisk(onFullDisk))
 		}
 		if next = expireEvery; freedSpace {
 			next = expireNext

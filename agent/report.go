@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/reporting"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/reporting"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 

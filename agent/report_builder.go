@@ -7,24 +7,23 @@ import (
 	"github.com/shirou/gopsutil/v3/mem"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/failing"
-	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
-	"github.com/ganglion-mesh/ganglion/agent/ingress"
-	"github.com/ganglion-mesh/ganglion/agent/internal/cordon"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/internal/maintenance"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/mirrors"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/room"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/agent/trials"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/cordon"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/ingress"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
+	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // hostReportBuilder collects the state of this host and its copies from the parts of the agent. It
@@ -38,19 +37,19 @@ type hostReportBuilder struct {
 	assignments    *assignmentStore
 	reflexes       *reflexer.Runtime
 	copies         *copies.Manager
-	services       *services.Manager
+	services       *network.Manager
 	ingress        *ingress.Manager
-	trials         *trials.RolloutRequestCounter
-	failing        *failing.ErrorRateMonitor
-	data           *data.Manager
+	trials         *errorrate.RolloutRequestCounter
+	failing        *errorrate.ErrorRateMonitor
+	data           *volumes.Manager
 	mirrors        *mirrors.Manager
-	diskUsageMeter *data.DiskUsageMeter
-	fileWatch      *data.FileWatch
+	diskUsageMeter *volumes.DiskUsageMeter
+	fileWatch      *volumes.FileWatch
 	paths          *hostpaths.Guard
 	driver         hostDriver
 	decommission   *leaving.Manager
 	maintenance    *maintenance.Runner
-	diskMonitor    *room.DiskMonitor
+	diskMonitor    *diskwatch.DiskMonitor
 	shutdown       *shutdownHandler
 	settings       *settingsWatch
 	cordon         *cordon.Manager

@@ -7,9 +7,9 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // resticEvery is how long the result of checking for restic is cached.
@@ -49,7 +49,7 @@ func (m *meshMember) watchResticVersion(ctx context.Context) error {
 		if asked = file; version.Old() {
 			note = fmt.Sprintf("its restic %v is too old for backups; %s", version, restic.RemedyOld)
 		}
-		m.warnings.Set(health.HostFault, "restic", note)
+		m.warnings.Set(troubles.HostFault, "restic", note)
 	}
 	return nil
 }

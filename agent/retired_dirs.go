@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // The directory of a copy without volumes normally waits for the copy's return. It is retired if a later copy of that number
@@ -30,7 +30,7 @@ func isAssigned(s topology.HostAssignments, key topology.CopyKey) bool {
 }
 
 // clearRetiredDir calls clear if the copy's directory is retired, and then takes it off the list. It implements
-// data.Config.Retired.
+// volumes.Config.Retired.
 func (s *assignmentStore) clearRetiredDir(id workload.CopyID, clear func() error) error {
 	if !slices.Contains(s.stored().Retired, topology.CopyKey(id)) {
 		return nil

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/samples"
+	"github.com/ganglion-mesh/ganglion/internal/live/samples"
 )
 
 // sampleMetrics measures on this host the values that live programs read. A live program is a user's program that

@@ -3,8 +3,8 @@ package agent
 import (
 	"log/slog"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/secrets"
 )
 
 // hostSecrets groups this host's vault of encryption keys and its cache of secret values.

@@ -8,23 +8,23 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/names"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
-	"github.com/ganglion-mesh/ganglion/agent/services/forward"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/network/firewall"
+	"github.com/ganglion-mesh/ganglion/internal/network/forward"
+	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // serviceAddressSettings returns the settings for this host's service addresses.
-func (c *Config) serviceAddressSettings() services.HostSettings {
-	h := services.HostSettings{
+func (c *Config) serviceAddressSettings() network.HostSettings {
+	h := network.HostSettings{
 		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
 		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
 		Firewall: firewall.Host{Dir: c.DataDir, Root: c.HostRoot, Forbidden: c.Firewall == "off"},
 	}
 	if c.Seams.Network != nil {
-		h.Mode = services.ModeSimulated
+		h.Mode = network.ModeSimulated
 	}
 	return h
 }
@@ -38,8 +38,8 @@ func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 }
 
 // openServices builds the part that provides the service addresses on this host.
-func (m *meshMember) openServices(replica *services.NamesTableCache, directory *services.ServiceDirectory) {
-	m.services = services.New(services.Config{
+func (m *meshMember) openServices(replica *network.NamesTableCache, directory *network.ServiceDirectory) {
+	m.services = network.New(network.Config{
 		Host: m.cfg.serviceAddressSettings(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
 		Replica: replica, Fetch: m.fetchNamesTableUpdate, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
 		Notes: m.warnings, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,

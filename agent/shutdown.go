@@ -7,15 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/addresses"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network/floating"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // The timeouts of an agent whose host shuts down. Together they stay below TimeoutStopSec of the agent's unit.
@@ -39,7 +39,7 @@ type shutdownHandler struct {
 	assignments *assignmentStore
 	raft        *mesh.LocalRaftServer
 	copies      *copies.Manager
-	addresses   *addresses.Manager
+	addresses   *floating.Manager
 	mirrors     *mirrors.Manager
 	frozen      func(app string) workload.Freeze
 	reportNow   chan struct{}

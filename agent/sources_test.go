@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload/appfiles"
+	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
 )
 
 func TestReadOnlyTokenCannotReadEnvFiles(t *testing.T) {

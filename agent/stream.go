@@ -4,9 +4,9 @@ import (
 	"context"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 // dirStream holds a voter's replica of the event stream.

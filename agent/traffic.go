@@ -5,12 +5,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/failing"
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/agent/names"
-	"github.com/ganglion-mesh/ganglion/agent/trials"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
 // trafficTimeout bounds a request for the ingress's counts, so that a hung ingress does not delay a scrape for long.
@@ -62,9 +61,9 @@ func toAPITraffic(t proxy.Traffic) api.Traffic {
 }
 
 // newRolloutRequestCounter builds the counter of ingress requests by which a rollout judges a new app version. Pass
-// services.ServiceDirectory.Changed, because the counter must wake up when either the service table or the assignments change.
-func (m *meshMember) newRolloutRequestCounter(nextChange func() <-chan struct{}) *trials.RolloutRequestCounter {
-	return &trials.RolloutRequestCounter{
+// network.ServiceDirectory.Changed, because the counter must wake up when either the service table or the assignments change.
+func (m *meshMember) newRolloutRequestCounter(nextChange func() <-chan struct{}) *errorrate.RolloutRequestCounter {
+	return &errorrate.RolloutRequestCounter{
 		Apps: func() map[string]names.App {
 			if m.assignments.Current().Ingress == nil {
 				return nil
@@ -77,8 +76,8 @@ func (m *meshMember) newRolloutRequestCounter(nextChange func() <-chan struct{})
 }
 
 // newFailingAppWatch returns the watch that detects apps whose requests mostly fail.
-func (m *meshMember) newFailingAppWatch() *failing.ErrorRateMonitor {
-	return &failing.ErrorRateMonitor{
+func (m *meshMember) newFailingAppWatch() *errorrate.ErrorRateMonitor {
+	return &errorrate.ErrorRateMonitor{
 		Routed: func() bool {
 			order := m.assignments.Current().Ingress
 			return order != nil && len(order.Routes) > 0

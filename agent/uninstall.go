@@ -5,9 +5,9 @@ import (
 	"errors"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // ReleaseUnits undoes the agent's changes to the host when ganglion is uninstalled. It lifts the resource limits that
@@ -26,5 +26,5 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 	}
 	boot, _ := cfg.bootClock()()
 	return errors.Join(reflexer.UnthrottleSystemdUnits(ctx, cfg.DataDir, boot),
-		netns.Remove(cfg.copyNetworksConfig(nil)), services.RemoveNetworkSetup(cfg.serviceAddressSettings()), st.close())
+		netns.Remove(cfg.copyNetworksConfig(nil)), network.RemoveNetworkSetup(cfg.serviceAddressSettings()), st.close())
 }

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 // shareVitals samples this host's gauges and gossips them until ctx ends.

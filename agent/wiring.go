@@ -8,29 +8,29 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/backups"
-	"github.com/ganglion-mesh/ganglion/agent/certificates"
-	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
-	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/leader"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/natsserver"
-	"github.com/ganglion-mesh/ganglion/agent/programs"
-	"github.com/ganglion-mesh/ganglion/agent/quorum"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/server"
-	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
+	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
+	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
+	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
+	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/hook"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
-	"github.com/ganglion-mesh/ganglion/workload/scratch"
+	"github.com/ganglion-mesh/ganglion/internal/live"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
 )
 
 func (m *meshMember) membership() mesh.Membership {
@@ -93,7 +93,7 @@ func (m *meshMember) newEmbeddedNATSServer() *natsserver.Manager {
 // buildWorkloadComponents builds the components that schedule and run apps, such as the leader's loop, the copy manager and
 // service networking. It then passes them the assignments that were stored on disk.
 func (m *meshMember) buildWorkloadComponents() error {
-	table, err := services.OpenNamesTableCache(m.store.path(fileNames), m.log)
+	table, err := network.OpenNamesTableCache(m.store.path(fileNames), m.log)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 		return err
 	}
 	m.names = table
-	directory := services.NewServiceDirectory()
+	directory := network.NewServiceDirectory()
 
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
@@ -116,7 +116,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 		},
 	})
 
-	m.programs = programs.New(programs.Config{
+	m.programs = live.New(live.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(),
 		Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Permit: m.checkGeneratedDeclarations, Run: m.cfg.Seams.RunProgram, Logger: m.log,
@@ -130,9 +130,9 @@ func (m *meshMember) buildWorkloadComponents() error {
 	m.maintenance = m.newMaintenanceRunner()
 
 	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
-	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes,
+	m.diskUsageMeter = volumes.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes,
 		scratch.Open(m.store.dir).MeasureApp)
-	m.fileWatch = &data.FileWatch{Dirs: m.driver.dirs, Copies: m.assignments.copiesWithoutVolumes, Changed: func() { wakeup.Send(m.reportNow) }}
+	m.fileWatch = &volumes.FileWatch{Dirs: m.driver.dirs, Copies: m.assignments.copiesWithoutVolumes, Changed: func() { wakeup.Send(m.reportNow) }}
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
@@ -218,9 +218,9 @@ func (m *meshMember) buildAPIServer() {
 		AppDirs: appDirs(m.store, m.driver), OutputDir: m.store.path(dirOutput),
 		Leading: m.leader.Leading, NoLeader: host.NoLeader, ReportNow: m.reportNow, Logger: m.log,
 	})
-	m.cloneDetector = duplicate.NewCloneDetector(duplicate.Config{
+	m.cloneDetector = clones.NewCloneDetector(clones.Config{
 		Self: m.self, Pool: m.pool, Links: m.connections, Notes: m.warnings, Emit: m.events.emit, EndCopies: m.decommission.EndCopies,
-		Save: func(r duplicate.IdentityConflict) error { return m.store.save(fileDuplicate, r) },
+		Save: func(r clones.IdentityConflict) error { return m.store.save(fileDuplicate, r) },
 	})
 	host.decommission, host.guard = m.decommission, m.cloneDetector
 
@@ -307,7 +307,7 @@ func (m *meshMember) natsUpstream() events.Upstream {
 // share of time in which tasks of this host wait for CPU, memory or I/O.
 const starvationPressure = 0.6
 
-func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *services.ServiceDirectory) copies.Config {
+func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *network.ServiceDirectory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
 		Driver:    d,
@@ -354,13 +354,13 @@ func (m *meshMember) automationFreezeForApp(app string) workload.Freeze {
 // dataConfig returns the configuration of the part that manages the copies' data. Incoming data is stored beside the copies'
 // directories, so that a rename moves it into place. Its path includes the mesh id, because transfer ids are unique only
 // within a mesh.
-func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
+func (m *meshMember) dataConfig(locator *dataLocator) volumes.Config {
 	apps := m.driver.appsDir
 	if apps == "" {
 		apps = m.store.path(dirApps)
 	}
-	return data.Config{
-		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
+	return volumes.Config{
+		Host: m.self.Name, Dir: filepath.Join(apps, volumes.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
 		Retired: m.assignments.clearRetiredDir, HasFiles: m.fileWatch.Check,
 		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge,

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
 )
 
 // BackupPath names a file or a directory in a backup.

@@ -12,21 +12,21 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/engine"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/load/docker"
 )
 
 // localEngines holds the container engines (Docker, podman) of this machine, as queried for the import of a Compose
 // project.
 type localEngines struct {
-	project     engine.Project
-	all         []*engine.Engine // the container engines that have answered
-	withProject *engine.Engine   // the first engine that has the Compose project, or nil
+	project     docker.Project
+	all         []*docker.Engine // the container engines that have answered
+	withProject *docker.Engine   // the first engine that has the Compose project, or nil
 	firstErr    error            // the error of the first engine that is installed but did not answer
 }
 
 // remoteSource returns the engine of another machine on which the project may have run, or nil.
-func (e localEngines) remoteSource() *engine.Engine {
+func (e localEngines) remoteSource() *docker.Engine {
 	for _, found := range e.all {
 		if found.IsRemote() && (e.withProject == nil || e.withProject == found) {
 			return found
@@ -39,7 +39,7 @@ func (e localEngines) remoteSource() *engine.Engine {
 func (c *Client) containerEnginePaths() (map[string]string, error) {
 	chosen, _ := c.cfg.LookupEnv("GANGLION_ENGINE")
 	paths := map[string]string{}
-	for _, name := range engine.ContainerEngineCommands() {
+	for _, name := range docker.ContainerEngineCommands() {
 		if path := c.lookPath(name); path != "" && (chosen == "" || chosen == name) {
 			paths[name] = path
 		} else if chosen != name && filepath.Base(chosen) == name {
@@ -60,11 +60,11 @@ func (dep *Deployment) queryContainerEngines(ctx context.Context, paths map[stri
 	e.project = dep.decl.Project.engine
 	mayStart := dep.decl.CopyData && !dep.planOnly
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
-		if name == "docker" && !mayStart && engine.DockerAwaitsSocketActivation(dep.client.cfg.LookupEnv) {
+		if name == "docker" && !mayStart && docker.DockerAwaitsSocketActivation(dep.client.cfg.LookupEnv) {
 			e.firstErr = cmp.Or(e.firstErr, errors.New("docker is stopped, and a question would start it"))
 			continue
 		}
-		found, err := engine.Open(ctx, name, paths[name])
+		found, err := docker.Open(ctx, name, paths[name])
 		if err != nil {
 			e.firstErr = cmp.Or(e.firstErr, err)
 			continue

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/image"
-	"github.com/ganglion-mesh/ganglion/workload/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
 )
 
 // engineImage is the image that an app ran in Docker or podman before its import into the mesh.

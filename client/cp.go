@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // CopyFrom copies the file or directory at path in a copy to the local path dest, by the rules of

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/engine"
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/load/docker"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -61,7 +61,7 @@ type Project struct {
 	Stranger bool
 
 	compareErr error // why the project could not be compared with the mesh; nil if it was
-	engine     engine.Project
+	engine     docker.Project
 }
 
 // LoadOptions are the options of LoadWith.
@@ -113,7 +113,7 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	if project != nil {
 		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, compareErr: unchecked}
 		d.Project.Stranger = project.Added > 0 && len(project.Dropped) >= max(project.Stays, 1) && len(project.Dropped)+project.Added > 2
-		d.Project.engine = engine.Project{Name: project.Name, Volumes: project.Named}
+		d.Project.engine = docker.Project{Name: project.Name, Volumes: project.Named}
 		for _, data := range project.Data {
 			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
 		}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/front/failover"
+	"github.com/ganglion-mesh/ganglion/internal/login/failover"
 )
 
 // remoteClient returns a client of a mesh port that answers the requests with the steps in turn.

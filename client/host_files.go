@@ -13,10 +13,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/units"
 	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/load/units"
 )
 
 // volumesOverHostDirs returns the volumes of the apps without an image that lie over a directory of the host.

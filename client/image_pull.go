@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
 // MovedTag describes an image tag that now points to different content in its registry.

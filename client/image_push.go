@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
 // imagePush uploads images to the mesh. A push is safe to repeat at any point.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
 )
 
 // Images lists the pushed images and those of apps.

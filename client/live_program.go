@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/image"
-	"github.com/ganglion-mesh/ganglion/workload/sandbox"
+	"github.com/ganglion-mesh/ganglion/internal/live/decide"
+	"github.com/ganglion-mesh/ganglion/internal/live/sandbox"
+	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
 // LiveDeclaration describes a live program, such as an autoscaler, and names the group of apps that it manages.
@@ -127,7 +127,7 @@ const maxProgramRuns = 20
 func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
 	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
 		p.metrics.samples.AddTo(view)
-		live.AverageCPUOverReadyCopies(*view)
+		decide.AverageCPUOverReadyCopies(*view)
 		if out, err = p.Run(ctx, *view); err == nil {
 			more, err = p.metrics.fetchUncached(ctx, out.Reads)
 		}
@@ -198,7 +198,7 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 
 		// Stop once the live program returns specs that it has returned before. It has then either converged or entered
 		// a cycle.
-		sum := live.HashDeclarations(plan.output.Intents)
+		sum := decide.HashDeclarations(plan.output.Intents)
 		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxProgramRuns {
 			plan.Flips = intent.Diff(before, plan.output.Intents)
 			break
@@ -212,12 +212,12 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
 	for _, r := range plan.output.Missing {
 		kind, why := topology.HoldStarting, p.metrics.missingReason[r]
-		if absent := (live.ProgramRun{View: step.View, Output: plan.output}).UnknownAppMessage(r); absent != "" {
+		if absent := (decide.ProgramRun{View: step.View, Output: plan.output}).UnknownAppMessage(r); absent != "" {
 			kind, why = topology.HoldMissing, absent
 		} else if _, exists := first.Apps[r.App]; r.App != "" && !exists {
 			why = "the app does not run yet"
 		}
-		plan.Holds = append(plan.Holds, topology.Hold{Kind: kind, Why: live.DescribeMissingInput(r, why)})
+		plan.Holds = append(plan.Holds, topology.Hold{Kind: kind, Why: decide.DescribeMissingInput(r, why)})
 	}
 	return plan, err
 }
@@ -258,7 +258,7 @@ func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewDat
 		}
 	}
 
-	out.Intents, err = live.ResolvePinnedDigests(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.imageByDigest(digest).image, nil })
+	out.Intents, err = decide.ResolvePinnedDigests(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.imageByDigest(digest).image, nil })
 	return out, api.Invalid(err)
 }
 

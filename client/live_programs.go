@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/live/decide"
 )
 
 // Live manages live programs, such as autoscalers, which the leader runs repeatedly. Each computes
@@ -104,7 +104,7 @@ func (l Live) requestDryRunStep(ctx context.Context, req api.LivePlanRequest) (a
 // steps of the dry run see the same value.
 type metricCache struct {
 	live          Live
-	samples       live.SamplesByQuery
+	samples       decide.SamplesByQuery
 	missingReason map[intent.Read]string // has a key for every fetched metric; the text says why it has no value
 }
 
@@ -118,7 +118,7 @@ func (m *metricCache) fetchUncached(ctx context.Context, queries []intent.Read) 
 		return false, nil
 	}
 	if m.missingReason == nil {
-		m.samples, m.missingReason = live.SamplesByQuery{}, map[intent.Read]string{}
+		m.samples, m.missingReason = decide.SamplesByQuery{}, map[intent.Read]string{}
 	}
 	defer m.live.client.showProgress("")
 	m.live.client.showProgress("measuring the " + queries[0].String())

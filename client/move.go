@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // Move moves a copy such as "db/0", with its data, to another host. An app with one copy needs
@@ -91,7 +91,7 @@ func judgeReturn(m api.MoveResponse, st AppStatus) progressVerdict {
 		return failedVerdict(OutcomeFailed, st, "%s; it could not return to %s", cause, m.From)
 	case st.Copies[i].Ready:
 		return failedVerdict(OutcomeFailed, st, "%s; it runs on %s", cause, st.Copies[i].Host)
-	case health.Stuck(st.Copies[i]) || st.Copies[i].State == topology.CopyStopped:
+	case troubles.Stuck(st.Copies[i]) || st.Copies[i].State == topology.CopyStopped:
 		return failedVerdict(OutcomeFailed, st, "%s; it is back on %s, and not ready", cause, st.Copies[i].Host)
 	}
 	return progressVerdict{waitReason: "it returns to " + m.From + ": " + cause}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // keepLegacyFormat repacks a local package in the format of the first release, if an app in the mesh still uses the same

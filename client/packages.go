@@ -5,7 +5,7 @@ import (
 	"net/url"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // Packages lists the packages of the mesh, with their hosts and apps.

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload/signature"
+	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
 )
 
 // WhatIf names the hosts whose loss or drain a plan simulates.

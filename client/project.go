@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 // ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.

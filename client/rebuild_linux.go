@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 var remoteStorage = lazyregexp.New(`^[a-z0-9]+:`)

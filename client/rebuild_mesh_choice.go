@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
 // chooseAmongSameNameMeshes handles a repository in which several meshes have the same name. It selects one by the user's ID

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestDisasterRecoveryChoosesWhichMeshAndBackupsToRestore(t *testing.T) {
@@ -83,8 +83,8 @@ func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 }
 
 func TestRecoveryFromBackupRefusesAMeshThatAlreadyHasApps(t *testing.T) {
-	w := topologytest.NewWorld(t)
-	w.Put(topologytest.NewApp("web", 1))
+	w := statetest.NewWorld(t)
+	w.Put(statetest.NewApp("web", 1))
 	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
 	if err := r.planRestore(w.State, nil); err == nil || !strings.Contains(err.Error(), "has declarations") {
 		t.Errorf("plan: %v", err)

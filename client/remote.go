@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/front/failover"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/login/failover"
 )
 
 // connection holds the API client for the agent, and its failover transport if there is one.
@@ -30,7 +30,7 @@ func (cfg Config) dial() (connection, error) {
 		value, _ := cfg.LookupEnv(key)
 		return value
 	}
-	target, err := credentials.Choose(getenv, cfg.Addr, cfg.Login, credentials.HasLocalAgent())
+	target, err := login.Choose(getenv, cfg.Addr, cfg.Login, login.HasLocalAgent())
 	switch {
 	case err != nil:
 		return connection{}, api.Invalid(err)
@@ -42,11 +42,11 @@ func (cfg Config) dial() (connection, error) {
 	}
 	remote := failover.Config{Notify: cfg.NotifyHost}
 	if target.Addr == "" {
-		login := *target.Login
-		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, loginUpdater(login)
+		saved := *target.Login
+		remote.Hosts, remote.Last, remote.Learn = hostsOf(saved), saved.Last, loginUpdater(saved)
 		// listing the hosts of a large mesh is costly, so do it only if the saved list is old
-		remote.List = len(login.Hosts) < credentials.MaxHosts || login.HostListIsStale()
-		target.Addr = "of login " + login.Name
+		remote.List = len(saved.Hosts) < login.MaxHosts || saved.HostListIsStale()
+		target.Addr = "of login " + saved.Name
 	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
 		return connection{}, err
 	}
@@ -71,8 +71,8 @@ func parseHosts(list string) (hosts []failover.Host, err error) {
 		if h := (failover.Host{Addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))}); !slices.Contains(hosts, h) {
 			hosts = append(hosts, h)
 		}
-		if len(hosts) > credentials.MaxHosts {
-			return nil, api.Invalidf("agent addresses: there are more than %d; list the voters", credentials.MaxHosts)
+		if len(hosts) > login.MaxHosts {
+			return nil, api.Invalidf("agent addresses: there are more than %d; list the voters", login.MaxHosts)
 		}
 	}
 	if len(hosts) == 0 {
@@ -82,7 +82,7 @@ func parseHosts(list string) (hosts []failover.Host, err error) {
 }
 
 // hostsOf returns the hosts saved in a login, beginning with the one that the user gave to ganglion login.
-func hostsOf(l credentials.Login) []failover.Host {
+func hostsOf(l login.Login) []failover.Host {
 	hosts := []failover.Host{{Addr: l.Addr}}
 	for _, h := range l.Hosts {
 		if named := (failover.Host{Name: textfile.Escaped(h.Name), Addr: h.Addr}); h.Addr == l.Addr {
@@ -100,9 +100,9 @@ func hostsOf(l credentials.Login) []failover.Host {
 }
 
 // loginUpdater returns a callback that saves the last used host and the current host list in a login.
-func loginUpdater(l credentials.Login) func(string, []api.Host) []failover.Host {
+func loginUpdater(l login.Login) func(string, []api.Host) []failover.Host {
 	return func(addr string, listed []api.Host) []failover.Host {
-		var hosts []credentials.Host
+		var hosts []login.Host
 		if listed != nil {
 			hosts = failover.SelectFailoverHosts(listed, l.Hosts, addr)
 			l.Hosts = hosts

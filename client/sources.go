@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
-	"github.com/ganglion-mesh/ganglion/workload/appfiles"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // packSource packs the local source of a file or volume declaration, and returns its digest. Each source is packed only

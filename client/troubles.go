@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // Trouble is something wrong that the mesh has detected. docs/troubles.md lists the kinds.
@@ -17,7 +17,7 @@ type Trouble = api.Trouble
 //
 // A missing leader is returned as a trouble, not as an error. Notices about recent restarts and boots are left out.
 func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error) {
-	var in health.Input
+	var in troubles.Input
 	var err error
 	reads := c.Stale()
 	if in.Apps, _, err = reads.Apps(ctx, ""); err == nil {
@@ -27,12 +27,12 @@ func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error
 		in.Mesh, err = reads.Mesh(ctx)
 	}
 	if reads.Leaderless != nil || api.CodeOf(err) == api.CodeNoLeader {
-		in.Fault = &health.Fault{NoLeader: true, Leaderless: reads.Leaderless}
+		in.Fault = &troubles.Fault{NoLeader: true, Leaderless: reads.Leaderless}
 	} else if err != nil {
 		return nil, err
 	}
 
-	v := health.Diagnose(in, time.Now())
+	v := troubles.Diagnose(in, time.Now())
 	if len(apps) == 0 || in.Fault != nil {
 		return v.Troubles, nil
 	}

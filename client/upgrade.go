@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/syspackage"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/syspackage"
 )
 
 // Release holds the deb and rpm files of one release of ganglion. Version and Packages go into the request of an upgrade.

@@ -14,10 +14,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/engine"
+	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+	"github.com/ganglion-mesh/ganglion/internal/load/docker"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // LocalData is a local directory whose files become the initial content of a volume. If the app runs an image, the files
@@ -30,27 +30,27 @@ const placeTimeout = 30 * time.Second
 // volumeTransfer describes the files to copy into one volume as its initial content.
 type volumeTransfer struct {
 	app, volume string
-	copies      []engine.VolumeSources // one entry per copy of the app; the last entry serves all further copies
+	copies      []docker.VolumeSources // one entry per copy of the app; the last entry serves all further copies
 }
 
 // unmatchedVolume is a Docker or podman volume for which the app declares no volume of its own.
 type unmatchedVolume struct {
 	app string
-	engine.VolumeSource
+	docker.VolumeSource
 }
 
 // volumeTransfers returns the local directories and container-engine volumes that can fill the deployment's volumes, and
 // the engine volumes that match no volume of an app.
 func (dep *Deployment) volumeTransfers() (list []volumeTransfer, unmatched []unmatchedVolume) {
 	for _, a := range dep.decl.Intents.Apps {
-		dirs, found := map[string]string{}, map[string][]engine.VolumeSources{}
+		dirs, found := map[string]string{}, map[string][]docker.VolumeSources{}
 		for _, d := range dep.decl.Data {
 			if d.App == a.Name && dep.decl.CopyData {
-				dirs[d.Volume], found[d.Volume] = d.Dir, []engine.VolumeSources{{{Dir: d.Dir}}}
+				dirs[d.Volume], found[d.Volume] = d.Dir, []docker.VolumeSources{{{Dir: d.Dir}}}
 			}
 		}
 		if e := dep.engines; e.withProject != nil {
-			var parts []engine.VolumeSource
+			var parts []docker.VolumeSource
 			found, parts = e.withProject.FindVolumeSources(e.project, a, dirs)
 			for _, p := range parts {
 				unmatched = append(unmatched, unmatchedVolume{a.Name, p})
@@ -185,7 +185,7 @@ func (dep *Deployment) checkedDataPlan(ctx context.Context) (dataPlan, error) {
 	if err != nil || len(plan.toCopy) == 0 {
 		return plan, err
 	}
-	var all engine.VolumeSources
+	var all docker.VolumeSources
 	for _, t := range plan.toCopy {
 		if err := dep.checkNoUnitUses(t); err != nil {
 			return plan, fmt.Errorf("apply: copy data: %w", err)
@@ -201,7 +201,7 @@ func (dep *Deployment) checkedDataPlan(ctx context.Context) (dataPlan, error) {
 	return plan, nil
 }
 
-func (dep *Deployment) checkNoContainerUses(ctx context.Context, content engine.VolumeSources, services []string) error {
+func (dep *Deployment) checkNoContainerUses(ctx context.Context, content docker.VolumeSources, services []string) error {
 	for _, e := range dep.engines.all {
 		if err := e.CheckIdle(ctx, content, dep.engines.project, services); err != nil {
 			return err
@@ -300,7 +300,7 @@ func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
 	return nil
 }
 
-func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volumeTransfer, content engine.VolumeSources) error {
+func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volumeTransfer, content docker.VolumeSources) error {
 	c := dep.client
 	size := &writeMeter{show: func(int64) {}}
 	end, err := c.upload(ctx, id, api.CpStart{Into: true, Fill: t.volume},
@@ -322,7 +322,7 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 // checkVolumeMatchesSource is used when an interrupted import is resumed. It fails if an already imported volume no longer
 // matches its source. The project has then run locally in the meantime, and resuming would mix data from different points in
 // time.
-func (dep *Deployment) checkVolumeMatchesSource(ctx context.Context, id string, t volumeTransfer, content engine.VolumeSources) error {
+func (dep *Deployment) checkVolumeMatchesSource(ctx context.Context, id string, t volumeTransfer, content docker.VolumeSources) error {
 	c := dep.client
 	history, err := c.History(ctx, t.app)
 	ran := func(v api.AppVersion) bool {

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/porttest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/porttest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // childEnv makes the test binary a server that is driven through its standard

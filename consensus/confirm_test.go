@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/consensustest"
 )
 
 func TestReadsAddNoRaftLogEntries(t *testing.T) {

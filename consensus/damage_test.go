@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/consensustest"
 )
 
 // writtenServer makes a server with two snapshots and entries after them, and returns the

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/consensustest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"golang.org/x/sys/unix"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // breakState gives a server a state on which put panics, and returns the state that it had. The tree
@@ -65,7 +65,7 @@ func TestEntryThatPanicsHaltsItsServer(t *testing.T) {
 
 		h = r.start(name)
 		eventually(t, time.Minute, "it has caught up", func() bool { return get(h.node, "next") == "v" })
-		if !bytes.Equal(topologytest.SnapshotOf(t, h.node.State()), topologytest.SnapshotOf(t, leader.node.State())) {
+		if !bytes.Equal(statetest.SnapshotOf(t, h.node.State()), statetest.SnapshotOf(t, leader.node.State())) {
 			t.Error("the states differ")
 		}
 	})

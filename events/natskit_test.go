@@ -14,7 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/porttest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/porttest"
 )
 
 // testCA issues certificates that name a host, as a mesh's trust would.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // A host that is removed while it is connected is cut off by the next check: its

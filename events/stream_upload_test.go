@@ -6,8 +6,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // A replica that was cut off describes the stream as it last saw it. A host that believed it would

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/gossip/gossiptest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/gossiptest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 var testKey = bytes.Repeat([]byte{7}, 32)

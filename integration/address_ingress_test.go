@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // addressedApp is an app behind an ingress on two hosts.

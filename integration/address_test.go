@@ -20,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/vip"
+	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // The leases under which addresses lapse in tests: short, but long enough for a renewal

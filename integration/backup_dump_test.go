@@ -13,7 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 var dumpMB = flag.Int64("dump-mb", 10, "the size of the database of TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost")

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 // Each command meets a real lock, which ends once restic has been refused.

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 var withMariaDB = flag.Bool("mariadb", false, "run TestDocumentedMariaDBDumpRecipeBacksUpAndRestores")

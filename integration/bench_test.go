@@ -256,7 +256,7 @@ func compileC(b *testing.B, name string, flags ...string) string {
 	b.Cleanup(func() { os.RemoveAll(dir) })
 	os.Chmod(dir, 0o755)
 	bin := filepath.Join(dir, name)
-	src := filepath.Join("..", "workload", "process", "testdata", name+".c")
+	src := filepath.Join("..", "internal", "workload", "process", "testdata", name+".c")
 	if out, err := exec.Command("cc", append(flags, "-O2", "-static", "-o", bin, src)...).CombinedOutput(); err != nil {
 		b.Skipf("needs a C compiler: %v\n%s", err, out)
 	}

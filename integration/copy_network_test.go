@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/paths"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // serverApp declares the image "static", which listens at listen.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 // firstDayShop has a database that opens only with its first password, and an app that needs it.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 var harmTrial = flag.Bool("harm", false, "run the faults whose healing could cost more than they do")

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/workload/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
 )
 
 // BenchmarkImage measures from the start of apply until an image of 600 MB runs on five hosts,

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/network/link"
 )
 
 // The faults lie in a table of h2 that the agent leaves alone, and stand for those of a network.

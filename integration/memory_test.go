@@ -16,10 +16,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	ganglion "github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 )
 
 var churnFor = flag.Duration("churn", 0, "how long TestLeaderMemoryLevelsOff changes the mesh")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // trio declares three copies with one static port, so that each needs a host of its own.

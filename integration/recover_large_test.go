@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 var rebuildApps = flag.Int("rebuild-apps", 0, "turns on TestLargestMesh…, and says how many apps are recovered")
@@ -132,7 +132,7 @@ func snapshotWithVersions(t *testing.T, count, valueBytes int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, spec := topologytest.NewWorld(t).State, in.Normalize().Apps[0]
+	state, spec := statetest.NewWorld(t).State, in.Normalize().Apps[0]
 	for version := range topology.MaxHistory {
 		put := topology.PutIntents{Versions: map[string]string{}}
 		for i := range count {

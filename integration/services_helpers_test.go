@@ -16,8 +16,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
 )
 
 // serveEcho is a copy that answers each line and each datagram with its host, the client's

@@ -15,9 +15,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // neighbours is a mesh of three hosts. The app db runs on b, and shop on a and c. The agent of

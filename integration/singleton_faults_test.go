@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/leases"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
 )
 
 // fault is one way to harm a host of a mesh that runs singletons.

@@ -207,7 +207,7 @@ func (f field) failIf(err error) {
 }
 
 // Expression is a condition in a declaration, in a language that this package
-// does not know; expr.Check of package intent/expr compiles it.
+// does not know; expr.Check of package internal/spec/expr compiles it.
 type Expression struct {
 	Path      string // path of the field that holds the expression, in the form of Problem.Path
 	Source    string

@@ -14,7 +14,7 @@ go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}
 		[ -n "$found" ] || { echo "notices: $module $version has no licence file" >&2; exit 1; }
 	done
 # The libraries of the page.
-cat dashboard/webui/assets/lib/LICENSES.txt
+cat internal/dashboard/webui/assets/lib/LICENSES.txt
 # The standard library and the runtime of Go.
 printf '%s\nGo %s\n\n' "$(printf '%080d' 0 | tr 0 =)" "$(go env GOVERSION)"
 cat "$(go env GOROOT)/LICENSE"

@@ -47,15 +47,15 @@ from_conda() { micromamba create -y -q -p "$dir" -c conda-forge "$1" >/dev/null;
 
 cd "$(dirname "$0")/.."
 if [ $# = 0 ]; then
-	# The S3 server of workload/restic/restictest.
+	# The S3 server of internal/data/restic/restictest.
 	if ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
 		tool minio any from_conda minio-server
 	fi
-	# The tests of workload/restic run with Debian's restic, and again with the newest.
+	# The tests of internal/data/restic run with Debian's restic, and again with the newest.
 	if command -v micromamba >/dev/null 2>&1; then
 		tool restic any from_conda restic
 	fi
-	# The ACME authority of agent/certificates/pebbletest. Debian's is too old to advise on renewals.
+	# The ACME authority of internal/ingress/certificates/pebbletest. Debian's is too old to advise on renewals.
 	tool pebble v2.10.3 from_go github.com/letsencrypt/pebble/v2/cmd/pebble
 	# The stock client of integration/subscribers.
 	tool nats v0.5.0 from_go github.com/nats-io/natscli/nats

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // conditionInput supplies the values of variables to one rule's conditions. A value reads as unknown if it has expired, or

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // DeclaredNames lists the names of the apps, custom senses and hosts of a mesh.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // stateMachine moves rule instances through their states. It queues those that are ready to act, and reports their

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/mutanttest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/mutanttest"
 )
 
 var mutants = flag.Bool("mutants", false, "build each seeded bug of the engine, and see it caught")

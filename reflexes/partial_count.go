@@ -3,7 +3,7 @@ package reflexes
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // A count such as sense.count_1m lacks the events from before the agent began to count. Until its window is full, it is

@@ -3,7 +3,7 @@ package reflexes
 import (
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // A rule is on every host, but its unit may be on only some of them. On the others the rule has nothing to act

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // Rule is the compiled form of a `reflex` block: a condition, and the actions that a host takes when it holds. It is

@@ -3,7 +3,7 @@ package reflexes
 import (
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // variableRef is a variable as a condition names it.

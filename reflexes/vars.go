@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // VarID identifies a variable in the table; the zero VarID is none. The numbers differ

@@ -3,7 +3,7 @@ package reflexes
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // The variables. The table below describes each.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 var update = flag.Bool("update", false, "rewrite what documentation and golden files say")

@@ -20,7 +20,7 @@ const quickSlotsPerCore = 3
 // long lists the jobs that begin first in their stage, so that short ones fill its end.
 var long = []string{
 	"consensus/planner", "integration/install", "integration TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults",
-	"workload/process", "workload/restic", "cmd/ganglion/internal/cli", "workload/transfer", "workload/artifact",
+	"internal/workload/process", "internal/data/restic", "cmd/ganglion/internal/cli", "internal/data/transfer", "internal/packages/artifact",
 }
 
 // heavy has the slots of a job in real time, by its name or else by its package. Without an entry,
@@ -31,10 +31,10 @@ var heavy = map[string]int{
 	"integration/nspawn TestCookbook":                                      8,
 	"integration/nspawn":                                                   4,
 	"integration/install":                                                  4,
-	"workload/process":                                                     5,
+	"internal/workload/process":                                            5,
 	"cmd/ganglion/internal/cli":                                            4,
-	"workload/transfer":                                                    3,
-	"workload/artifact":                                                    3,
+	"internal/data/transfer":                                               3,
+	"internal/packages/artifact":                                           3,
 }
 
 // job is one process of a test binary.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // rapidNote is what rapid logs for a property that has held. With -short it has drawn fewer cases.

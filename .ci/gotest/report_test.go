@@ -32,7 +32,7 @@ func TestSkippedTestsAreReported(t *testing.T) {
 	}{
 		{"skips are allowed", origin{dir: "a"}, false, true, "skipped: a TestRoot: needs root\nok  \ta\t0.1s\n"},
 		{"the test must run", origin{dir: "a"}, true, false, "FAIL: a TestRoot\n    must run, but skipped: needs root\n"},
-		{"the table allows it", origin{dir: "workload/systemd"}, true, true, "skipped, as it may: workload/systemd TestRoot: needs root\n"},
+		{"the table allows it", origin{dir: "internal/workload/systemd"}, true, true, "skipped, as it may: internal/workload/systemd TestRoot: needs root\n"},
 		{"quick tier", origin{dir: "a", build: quickBuild}, true, true, "skipped: a TestRoot: needs root\nok  \ta\t0.1s\n"},
 		{"race detector", origin{dir: "a", build: raceBuild}, true, true, "ok  \ta\t0.1s\n"},
 	} {

@@ -38,7 +38,7 @@ const missionTest = "TestMission"
 // missionPackages hold the concurrent code of gossip, Raft, reflexes and events.
 var missionPackages = []string{
 	"gossip", "consensus", "events", "reflexes/senses",
-	"agent/copies", "agent/leader", "agent/mesh", "agent/natsserver", "agent/reflexer",
+	"internal/copies", "agent/internal/leader", "internal/mesh", "internal/eventlog/natsserver", "agent/internal/reflexer",
 }
 
 // virtualAgents is the package that runs whole agents in virtual time.
@@ -47,10 +47,10 @@ const virtualAgents = "integration/virtual"
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
 // and run compilers.
 var purePackages = []string{
-	virtualAgents, "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
-	"intent", "intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
-	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
-	"agent/alerts", "agent/failing", "internal/health",
+	virtualAgents, "consensus/topology", "consensus/planner", "internal/live/decide", "integration/repository", "examples", ".ci/gotest",
+	"intent", "internal/load/compose", "internal/load/compose/model", "internal/spec/cron", "internal/spec/expr", "intent/hcl", "reflexes", "internal/workload", "internal/packages/image",
+	"internal/network/floating", "internal/mesh/freeze", "internal/mesh/leases", "internal/wire/names", "internal/wire/reach", "internal/dashboard/overview",
+	"internal/troubles/alerts", "internal/ingress/errorrate", "internal/troubles",
 }
 
 // pkg is a package that has tests.

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
+	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 )
 
 // databaseWord matches the name of a database product in the name of an image, a program or a directory.

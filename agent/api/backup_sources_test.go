@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestFileLevelBackupOfADatabaseCausesAWarning(t *testing.T) {
@@ -40,7 +40,7 @@ func TestUnreliableBackupIsRefusedOnlyForANewOrChangedApp(t *testing.T) {
 		"dump and uploads":    {map[string]intent.Volume{"data": {Backup: dump}, "up": {Path: "/srv/up"}}, true},
 		"dump and a cache":    {map[string]intent.Volume{"data": {Backup: dump}, "tmp": {Path: "/srv/tmp", OnLoss: intent.OnLossEmpty}}, false},
 	} {
-		w := topologytest.NewWorld(t)
+		w := statetest.NewWorld(t)
 		w.Enrol("h1")
 		app := intent.App{Name: "a", Run: intent.Run{Command: []string{"app"}}, Volumes: c.volumes}
 		check := func(when string, refused bool) {

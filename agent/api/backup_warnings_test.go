@@ -5,12 +5,12 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestBackupTargetChangesAndMissingResticCauseWarnings(t *testing.T) {
-	w := topologytest.NewWorld(t)
+	w := statetest.NewWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	w.Must(topology.Command{PutSecret: &topology.PutSecret{Name: "pw", Value: topology.SecretValue{Version: 1, ID: "id"}}})
 	target := func(name, repository, password string) intent.Intents {

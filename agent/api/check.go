@@ -6,8 +6,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // CheckIntents validates intents and returns them with all defaults filled in.

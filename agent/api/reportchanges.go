@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
 // ageToleranceMS limits the drift of durations such as a copy's age. Hosts send only changes, so the leader advances these

@@ -9,10 +9,10 @@ package api
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // startAgentCommand runs the agent command in a directory of its own.

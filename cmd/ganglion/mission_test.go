@@ -21,7 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // missionApp runs the demo's web server. After a request to /jam, that logs a line and fails all requests but its check,

@@ -19,8 +19,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // TestMain lets the test binary be ganglion, so that TestMission compiles nothing.

@@ -10,7 +10,7 @@ import (
 
 	"aead.dev/minisign"
 
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // signing goes through the policy of a real mesh. ok runs a command.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 const vip = "10.0.0.10"

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 func onHost(name string) func(*intent.App) { return func(a *intent.App) { a.Place.Host = name } }
@@ -201,7 +201,9 @@ func TestRandomAntiAffinityRulesConverge(t *testing.T) {
 						return
 					}
 					shared++
-					told := slices.ContainsFunc(d.Unplaced, func(u Unplaced) bool { return u.Copy.App == x && strings.HasPrefix(u.Reason, "stays on "+host) })
+					told := slices.ContainsFunc(d.Unplaced, func(u Unplaced) bool {
+						return u.Copy.App == x && strings.HasPrefix(u.Reason, "stays on "+host)
+					})
 					if !before[x+y+host] || !told {
 						t.Fatalf("%s and %s share %s; before: %v; reasons: %v", x, y, host, before[x+y+host], d.Unplaced)
 					}

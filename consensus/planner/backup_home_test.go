@@ -6,8 +6,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func newSavedWorld(t *testing.T, v intent.Volume) *homeWorld {
@@ -92,7 +92,9 @@ func TestDumpOfAStoppedCopyIsNotOverdue(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}})
 	for _, late := range []bool{true, false} {
 		w.settle()
-		w.observe(w.hostOf("db"), func(o *HostObs) { o.Backups = map[CopyKey]BackupObs{db0: {Why: "the copy is not ready"}} })
+		w.observe(w.hostOf("db"), func(o *HostObs) {
+			o.Backups = map[CopyKey]BackupObs{db0: {Why: "the copy is not ready"}}
+		})
 		if _, st := w.why("db"); st.Data[0].Backup.Late != late {
 			t.Errorf("the backup is %+v, want late = %t", st.Data[0].Backup, late)
 		}
@@ -121,7 +123,9 @@ func TestRemovedCopyWithNothingToBackUpIsRetired(t *testing.T) {
 			w.Put(NewApp("db", count, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": volume} }))
 			w.settle()
 		}
-		w.observe(Status(w.State, w.obs)[0].Data[1].Host, func(o *HostObs) { o.Backups = map[CopyKey]BackupObs{{App: "db", N: 1}: tc.report} })
+		w.observe(Status(w.State, w.obs)[0].Data[1].Host, func(o *HostObs) {
+			o.Backups = map[CopyKey]BackupObs{{App: "db", N: 1}: tc.report}
+		})
 
 		if got := Status(w.State, w.obs)[0].Data[1].Backup; got.Retired != tc.retired || got.Late == tc.retired {
 			t.Errorf("%s: the backup is %+v, want retired = %t, and late otherwise", name, got, tc.retired)

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // putProject declares apps as the services of a project.
@@ -27,7 +27,9 @@ func (w *homeWorld) reportPaths(host string, found ...HostPath) {
 	for i := range found {
 		found[i].Readable, found[i].Writable = true, true
 	}
-	w.observe(host, func(o *HostObs) { o.CanUser, o.Paths = true, &HostPathsObs{Allowed: HostPaths{"/"}, Found: found} })
+	w.observe(host, func(o *HostObs) {
+		o.CanUser, o.Paths = true, &HostPathsObs{Allowed: HostPaths{"/"}, Found: found}
+	})
 }
 
 func TestDataOfAProjectPrefersOneHost(t *testing.T) {

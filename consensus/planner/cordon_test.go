@@ -6,8 +6,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // ward is three hosts. The app has one copy, on h1.
@@ -67,7 +67,9 @@ func TestCopiesThatStayOnACordonedHost(t *testing.T) {
 		"with data":            {app: func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} }},
 		"with the policy keep": {app: func(a *intent.App) { a.Disconnect.Policy = intent.DisconnectKeep }},
 		"bound to the host":    {app: func(a *intent.App) { a.Place.Host = "h1" }},
-		"the setting is off":   {change: func(w *World, _ *Observations) { w.Must(Command{SelfCordon: &SelfCordonSetting{Off: true}}) }},
+		"the setting is off": {change: func(w *World, _ *Observations) {
+			w.Must(Command{SelfCordon: &SelfCordonSetting{Off: true}})
+		}},
 		"with undeclared data": {change: func(_ *World, obs *Observations) {
 			observe(*obs, "h1", func(o *HostObs) { o.Undeclared = []string{"web"} })
 		}},

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // TestEvictionStartsTheReplacementFirst: copies that a reflex evicts move to other hosts and do not return at
@@ -195,11 +195,15 @@ func TestEvictionStepsNameTheRulesThatCausedThem(t *testing.T) {
 		})
 		s.FreeBudget()
 		host = s.State.PlacementsOf("web")[0].Host
-		told("leave", func() { s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining, Chain: "leave"}}) })
+		told("leave", func() {
+			s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining, Chain: "leave"}})
+		})
 		s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainNone}})
 		s.settle(t, 60)
 		host = s.State.PlacementsOf("web")[0].Host
-		told("", func() { s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining}}) })
+		told("", func() {
+			s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining}})
+		})
 	}
 	w := NewWorld(t)
 	long := strings.Repeat("a", MaxReason+1)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // A rollout fails as soon as a host reports that the version cannot run, before its deadline.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // checkFrozen checks a decision in a frozen mesh. Running copies change only at a user's

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 )
 
 // maxRunLateness is how late a scheduled run may still begin after a time without a leader. Several missed due times

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // jobSim is a mesh in virtual time that runs jobs. Hosts follow their assignments and continue

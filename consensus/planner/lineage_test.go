@@ -7,8 +7,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 var db0 = CopyKey{App: "db"}
@@ -30,7 +30,9 @@ func (w *homeWorld) changeMirror(host string, change func(*MirrorObs)) {
 // reportLineage has the home of db/0 report its timeline.
 func (w *homeWorld) reportLineage(l Lineage) {
 	h, _ := w.App("db").DataLocation(0)
-	w.observe(h.Host, func(o *HostObs) { o.Lineages = []CopyLineage{{Copy: db0, Data: h.Data.ID, Lineage: l}} })
+	w.observe(h.Host, func(o *HostObs) {
+		o.Lineages = []CopyLineage{{Copy: db0, Data: h.Data.ID, Lineage: l}}
+	})
 }
 
 func TestNoAutomaticFailoverToAMirrorThatIsTooOldOrSuperseded(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // rebootSim is a mesh whose hosts obey a maintenance, in steps of one second.
@@ -71,7 +71,9 @@ func (s *rebootSim) voters(match func(*rebootHost) bool) []*rebootHost {
 	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *rebootHost) bool { return !h.votes || !match(h) })
 }
 
-func (s *rebootSim) hasQuorum() bool { return 2*len(s.voters(s.up)) > TargetVoters(len(s.hosts)) }
+func (s *rebootSim) hasQuorum() bool {
+	return 2*len(s.voters(s.up)) > TargetVoters(len(s.hosts))
+}
 
 func (s *rebootSim) elect() {
 	if able := s.voters(func(h *rebootHost) bool { return s.up(h) && !s.State.Maintenance().Vacates(h.name) }); len(able) > 0 {
@@ -316,7 +318,10 @@ func TestRollingRebootReportsWhyItStoppedEarly(t *testing.T) {
 		},
 		"a freeze": {func(s *rebootSim) { s.freeze.All = true }, 0, "reboot of h2 (1 of 3): the mesh is frozen (ganglion thaw)"},
 		"a restore": {
-			func(s *rebootSim) { s.run(2 * time.Second); s.Must(Command{Restore: new(s.State.ToRestoreCommand())}) }, 0,
+			func(s *rebootSim) {
+				s.run(2 * time.Second)
+				s.Must(Command{Restore: new(s.State.ToRestoreCommand())})
+			}, 0,
 			"reboot of h2 (1 of 3) was cancelled: the mesh was restored or recovered",
 		},
 	} {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 )
 
 // proofRetryDelay is the wait before a failed proof is retried, unless its schedule comes sooner. The wait is long

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // randomMesh has hosts that differ in size, labels and health. Some report copies of the app "web",

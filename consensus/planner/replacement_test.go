@@ -7,8 +7,8 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // lopsidedMesh is one host with two copies of an app, and a new host that has been healthy for
@@ -82,11 +82,15 @@ func TestRebalancingReplacesACopyOnceItsSurgeCopyIsHealthy(t *testing.T) {
 func TestReplacementCopyIsCancelledIfUnneededOrAnotherChangeBegins(t *testing.T) {
 	stop := 0
 	for name, f := range map[string]func(w *World, obs Observations, p Placement){
-		"the setting is off": func(w *World, _ Observations, _ Placement) { w.Must(Command{Rebalance: &SetRebalance{}}) },
+		"the setting is off": func(w *World, _ Observations, _ Placement) {
+			w.Must(Command{Rebalance: &SetRebalance{}})
+		},
 		"a version comes": func(w *World, _ Observations, _ Placement) {
 			w.Put(NewApp("web", 2, func(a *intent.App) { a.Run.Env = map[string]string{"V": "2"} }))
 		},
-		"a restart": func(w *World, _ Observations, _ Placement) { w.Must(Command{RestartApp: &RestartApp{App: "web"}}) },
+		"a restart": func(w *World, _ Observations, _ Placement) {
+			w.Must(Command{RestartApp: &RestartApp{App: "web"}})
+		},
 		"the app is stopped": func(w *World, _ Observations, _ Placement) {
 			w.Must(Command{SetRunning: &SetRunning{App: "web", Stopped: true}})
 		},
@@ -97,7 +101,9 @@ func TestReplacementCopyIsCancelledIfUnneededOrAnotherChangeBegins(t *testing.T)
 		"its host is drained": func(w *World, _ Observations, p Placement) {
 			w.Must(Command{SetDrain: &SetDrain{Host: p.Host, Drain: DrainDraining}})
 		},
-		"its host is lost": func(_ *World, obs Observations, p Placement) { lose(obs, time.Minute, p.Host) },
+		"its host is lost": func(_ *World, obs Observations, p Placement) {
+			lose(obs, time.Minute, p.Host)
+		},
 	} {
 		w, obs := lopsidedMesh(t, tenIn10m)
 		p := begin(t, w, obs)

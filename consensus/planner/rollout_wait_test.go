@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestRolloutWaitsForTheCapacityOfAStoppingCopy(t *testing.T) {

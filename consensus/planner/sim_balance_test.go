@@ -8,7 +8,7 @@ import (
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // balanceWatch holds the simulated leader's observations for rebalancing, and the state for

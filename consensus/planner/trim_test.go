@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // The copies 0 to 2 are on h1, and 27 more are spread. Only h5 is in a second zone.

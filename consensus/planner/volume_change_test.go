@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestVolumeChangesThatWouldHideExistingDataAreDetected(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // While the failure gate is closed or an app is frozen, the mesh moves no copy automatically,

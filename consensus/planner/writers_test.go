@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 const mountedPath = "/srv/up"
@@ -485,7 +485,9 @@ func TestCopyStaysIfItsFilesCannotMove(t *testing.T) {
 			w.Must(Command{SetDrain: &SetDrain{Host: before.Host, Drain: DrainDraining}})
 			w.round()
 			transfer, _ := w.State.Transfer(before.Key())
-			w.change(transfer.To, func(o *HostObs) { o.Transfers = map[uint64]TransferObs{transfer.ID: {Why: "no space left"}} })
+			w.change(transfer.To, func(o *HostObs) {
+				o.Transfers = map[uint64]TransferObs{transfer.ID: {Why: "no space left"}}
+			})
 			for _, c := range Decide(w.State, w.obs).Commands {
 				w.Must(c)
 			}

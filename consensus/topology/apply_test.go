@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func place(w *world, a string, n int, host string) Command {
@@ -134,7 +134,9 @@ func TestApplyRejectsInvalidCommands(t *testing.T) {
 	w.Must(place(w, "web", 0, "h1"))
 	minus, one, big := -1, 1, 100_000
 	version := w.App("web").Version
-	put := func(p ...Placement) Command { return Command{Place: &UpdatePlacements{Put: p}} }
+	put := func(p ...Placement) Command {
+		return Command{Place: &UpdatePlacements{Put: p}}
+	}
 	for _, tc := range []struct {
 		kind RejectKind
 		c    Command
@@ -254,7 +256,9 @@ func snapshotOf(t *testing.T, s HostAssignments) string {
 func TestVersionsAreKeptWhileReferenced(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
-	v := func(dir string) intent.App { return NewApp("web", 2, func(a *intent.App) { a.Run.Dir = dir }) }
+	v := func(dir string) intent.App {
+		return NewApp("web", 2, func(a *intent.App) { a.Run.Dir = dir })
+	}
 	w.Put(v("/1"))
 	one := w.App("web").Version
 	w.Must(place(w, "web", 0, "h1"))

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
-func batchOf(commands ...Command) Command { return Command{Batch: &Batch{Commands: commands}} }
+func batchOf(commands ...Command) Command {
+	return Command{Batch: &Batch{Commands: commands}}
+}
 
 func stopCommand(app string) Command {
 	return Command{SetRunning: &SetRunning{App: app, Stopped: true}}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // compiledRules holds the compiled placement expressions and schedule of an app. They are compiled on first use, because

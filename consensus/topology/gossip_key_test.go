@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func TestRotationOfTheGossipKey(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // layersOf returns the layers of the image id: one that all images share, and one of its own.
@@ -30,7 +30,9 @@ func naming(name, id string) Command {
 	return Command{NameImage: &NamedImage{Name: name, Digest: digestOf(id), Layers: layersOf(id)}}
 }
 
-func imageRoot(on bool) Command { return Command{ImageRoot: &SetRunAsRootPolicy{Off: !on}} }
+func imageRoot(on bool) Command {
+	return Command{ImageRoot: &SetRunAsRootPolicy{Off: !on}}
+}
 
 // placeOn places copy 0 of an app's declared version.
 func (w *world) placeOn(name, host string) {

@@ -8,7 +8,7 @@ import (
 )
 
 // Lineage is the version history of a copy's data. Comparing two of them shows whether a mirror or backup is older, newer or
-// has diverged. The empty value means unknown, as earlier releases record none. agent/data/DESIGN.md explains its use.
+// has diverged. The empty value means unknown, as earlier releases record none. internal/data/volumes/DESIGN.md explains its use.
 //
 // The format is "ID:BRANCH.POSITION:BRANCH.POSITION...", in hex, oldest branch first. ID names the data set. A branch,
 // called a timeline as in PostgreSQL, starts at each restore or failover, for example. Its position is a counter of the

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // The proposer's release names a version permanently, for all voters. A release with other
@@ -51,7 +51,7 @@ func TestMeshLevelNeverFalls(t *testing.T) {
 
 // A field is found wherever a command carries it, and only if it is set.
 func TestCommandFieldsThatNeedANewerFeatureLevelAreDetected(t *testing.T) {
-	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"topology.Command.Thaw"}}}}
+	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"Command.Thaw"}}}}
 	check := func(path string) Command {
 		a := intent.App{Name: "web", Checks: []intent.Check{{Type: "http", Path: path}}}
 		return Command{Restore: &Restore{Apps: []App{{Versions: map[string]intent.App{"v": a}}}}}

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func networkWorld(t testing.TB, hosts ...string) *world {
@@ -26,7 +26,9 @@ func ownApp(name string) intent.App {
 	return NewApp(name, 1, func(a *intent.App) { a.Run.Network = intent.NetworkOwn })
 }
 
-func setNetwork(n NetworkSettings) Command { return Command{SetNetwork: &SetNetwork{Settings: n}} }
+func setNetwork(n NetworkSettings) Command {
+	return Command{SetNetwork: &SetNetwork{Settings: n}}
+}
 
 func blocksOf(s *State) map[string]string {
 	out := map[string]string{}

@@ -5,17 +5,23 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // A one-off of an app without copies gives its data a home. Whatever takes the data or the host away ends it.
 func TestOneOffTaskEndsWhenItsAppIsDeletedOrMovedOrItsHostDrained(t *testing.T) {
 	for name, end := range map[string]func(id uint64) Command{
-		"its host": func(id uint64) Command { return Command{EndOneOff: &EndOneOff{ID: id, Host: "h1"}} },
-		"delete":   func(uint64) Command { return Command{DeleteApp: &DeleteApp{Name: "db"}} },
-		"drain":    func(uint64) Command { return Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}} },
-		"move":     func(uint64) Command { return Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}} },
+		"its host": func(id uint64) Command {
+			return Command{EndOneOff: &EndOneOff{ID: id, Host: "h1"}}
+		},
+		"delete": func(uint64) Command { return Command{DeleteApp: &DeleteApp{Name: "db"}} },
+		"drain": func(uint64) Command {
+			return Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}}
+		},
+		"move": func(uint64) Command {
+			return Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWorld(t)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func (w *world) untold() (list []string) {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lending"
-	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
+	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
+	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 )
 
 // A proof verifies a backup: it restores the last backup of a copy into a scratch copy, and runs the app's checks

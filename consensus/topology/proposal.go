@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
-	"github.com/ganglion-mesh/ganglion/internal/lending"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
-	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
+	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
+	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 )
 
 // FillInComputedFields fills in the fields of c that must be computed once, before the command enters the log. Voters of different

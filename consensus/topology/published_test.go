@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func publishing(name string, p intent.Port) intent.App {
@@ -58,7 +58,10 @@ func TestPublishedPortCannotBeUsedByASecondApp(t *testing.T) {
 	w.Enrol("h1")
 	w.Put(publishing("web", intent.Port{Publish: "80"}), onHostPort("db", 5432), onHostPort("free", 0))
 	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "free", Host: "h1", Version: w.App("free").Version, Ports: map[string]int{"main": 20001}}}}})
-	refused := func(c Command, parts ...string) { t.Helper(); mustSay(t, w.Refuse(RejectConflict, c), parts...) }
+	refused := func(c Command, parts ...string) {
+		t.Helper()
+		mustSay(t, w.Refuse(RejectConflict, c), parts...)
+	}
 	refused(putApps(publishing("new", intent.Port{Publish: "127.0.0.1:80"})), "app new publishes", "app web publishes its port main at 80")
 	refused(putApps(onHostPort("new", 80)), "app web publishes", "app new has the static port 80")
 	refused(putApps(publishing("new", intent.Port{Publish: "5432"})), "app new publishes", "app db has the static port 5432")
@@ -85,7 +88,10 @@ func TestPortRangesCanBePublished(t *testing.T) {
 	rtp := putApps(publishing("rtp", intent.Port{Static: 10000, Publish: "10000", Count: 101}), onHostPort("db", 5432))
 	rtp.PutIntents.Set = "phone"
 	w.Must(rtp)
-	refused := func(c Command, parts ...string) { t.Helper(); mustSay(t, w.Refuse(RejectConflict, c), parts...) }
+	refused := func(c Command, parts ...string) {
+		t.Helper()
+		mustSay(t, w.Refuse(RejectConflict, c), parts...)
+	}
 	refused(putApps(publishing("new", intent.Port{Publish: "10100"})), `app rtp of set "phone" publishes its port main at 10000-10100`)
 	refused(putApps(publishing("new", intent.Port{Static: 1, Publish: "9000", Count: 1001})), "at 9000-10000")
 	refused(putApps(publishing("new", intent.Port{Static: 1, Publish: "5000", Count: 1000})), `app db of set "phone" has the static port 5432`)

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // SensesOfRule returns the names of the senses that a reflex names, in its scope or in a condition.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // memory records the value of each index, to check that no index is reused.

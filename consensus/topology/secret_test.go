@@ -10,8 +10,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func uses(name, onChange string) func(*intent.App) {
@@ -195,10 +195,14 @@ func TestOnlySecretChangesThatNeedNoRestartReloadACopy(t *testing.T) {
 		t.Errorf("signal, then none: %+v", p)
 	}
 	for name, change := range map[string]func() (host string){
-		"restart":          func() string { set("signal", "restart"); return "h1" },
-		"no change":        func() string { return "h1" },
-		"other host":       func() string { set("signal"); return "h2" },
-		"asked to restart": func() string { set("signal"); w.Must(Command{RestartApp: &RestartApp{App: "db"}}); return "h1" },
+		"restart":    func() string { set("signal", "restart"); return "h1" },
+		"no change":  func() string { return "h1" },
+		"other host": func() string { set("signal"); return "h2" },
+		"asked to restart": func() string {
+			set("signal")
+			w.Must(Command{RestartApp: &RestartApp{App: "db"}})
+			return "h1"
+		},
 		"other command": func() string {
 			set("signal")
 			w.putBound(NewApp("db", 1, append(all, runs(fmt.Sprint("/", w.Index)))...))

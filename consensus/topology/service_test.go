@@ -14,8 +14,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func serviceWorld(t testing.TB) *world {
@@ -39,7 +39,9 @@ func TestServicePortNumbersAreDeclaredDefaultOrHashedFromTheName(t *testing.T) {
 		"admin": {Static: 9000}, "api": {Static: 9001, Service: 443}, "http": {}, "https": {}, "other": {},
 		"dns": {Service: 9000, Protocol: intent.ProtocolUDP},
 	})))
-	own := func(name string) int { return FirstServicePort + PortHash(CopyKey{App: "web"}, name, ServicePortCount) }
+	own := func(name string) int {
+		return FirstServicePort + PortHash(CopyKey{App: "web"}, name, ServicePortCount)
+	}
 	want := map[string]int{"admin": 9000, "api": 443, "http": 80, "https": own("https"), "other": own("other"), "dns": 9000}
 	if got := w.service("web"); !maps.Equal(got.Ports, want) || got.Addr != "198.19.0.1" ||
 		got.Name != "web.main.internal" || !strings.HasPrefix(got.Addr6, "fd") {
@@ -119,7 +121,9 @@ func TestRollbackKeepsTheServicePort(t *testing.T) {
 
 func TestServiceAddressesComeFromTheConfiguredRange(t *testing.T) {
 	w, http := serviceWorld(t), Declaring(map[string]intent.Port{"http": {}})
-	set := func(to string) Command { return Command{ServiceRange: &SetServiceRange{Range: to}} }
+	set := func(to string) Command {
+		return Command{ServiceRange: &SetServiceRange{Range: to}}
+	}
 	for i := range 255 {
 		w.Put(NewApp(fmt.Sprintf("a%03d", i), 0, http))
 	}

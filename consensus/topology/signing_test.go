@@ -9,8 +9,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // digestOf makes a recognizable digest.
@@ -131,7 +131,9 @@ func TestRollbackNeedsASignatureButCancellingDoesNot(t *testing.T) {
 		w.Must(w.ends("web", OutcomeDone))
 		version[d] = w.App("web").Version
 	}
-	back := func(d string) Command { return Command{Rollback: &Rollback{App: "web", To: version[d]}} }
+	back := func(d string) Command {
+		return Command{Rollback: &Rollback{App: "web", To: version[d]}}
+	}
 	w.Must(back("1"))
 	w.Must(w.ends("web", OutcomeDone))
 	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
@@ -286,7 +288,9 @@ func TestClearedSigningPolicyLeavesNoTraceInSnapshot(t *testing.T) {
 
 // TestSigningPolicyDecidesWhichPackagesRun checks which packages a host admits, given its assignments.
 func TestSigningPolicyDecidesWhichPackagesRun(t *testing.T) {
-	pkg := func(digest, key string) Package { return Package{Artifact: digest, Program: "./run", Key: key} }
+	pkg := func(digest, key string) Package {
+		return Package{Artifact: digest, Program: "./run", Key: key}
+	}
 	far := Package{Artifact: "https://example.org/x", Digest: digestOf("3"), Program: "./run", Key: "key a"}
 	sl := HostAssignments{Host: "h1", Packages: []Package{
 		pkg(digestOf("1"), ""), pkg(digestOf("2"), "key a"), far, pkg(digestOf("4"), "key a"), pkg(digestOf("1"), ""),

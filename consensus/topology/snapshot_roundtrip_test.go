@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // The tag omitzero omits a struct that holds a nil list, and stores one that holds an empty list
@@ -24,28 +24,28 @@ func emptiedLists() map[string][]Command {
 		{RecordLabels: &RecordLabels{Hosts: []HostLabels{{Host: "last", ID: "id-last", Labels: map[string]string{}}}}},
 	}
 	return map[string][]Command{
-		"topology.Host.Labels":       noLabels,
-		"topology.HostLabels.Labels": noLabels,
+		"Host.Labels":       noLabels,
+		"HostLabels.Labels": noLabels,
 		"topology.stateSnapshot.Images": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
 			{NameImage: &NamedImage{Name: "web"}},
 		},
-		"topology.NamedImage.Owner": {
+		"NamedImage.Owner": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}, Owner: Rights{Apps: []string{}}}},
 		},
 		"topology.stateSnapshot.Signing": {
 			{SetSigning: &SetSigning{Trust: &SigningKey{Name: "a", Key: "key"}}},
 			{SetSigning: &SetSigning{Distrust: "a"}},
 		},
-		"topology.Trust.Rotation": {
+		"Trust.Rotation": {
 			{RotateGossip: &RotateGossipKey{Key: make([]byte, GossipKeyBytes)}},
 			{RotateGossip: &RotateGossipKey{After: 1}},
 			{RotateGossip: &RotateGossipKey{After: 2}},
 		},
-		"topology.TokenTerms.Rights": {
+		"TokenTerms.Rights": {
 			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
 		},
-		"topology.ProgramSpec.Rights": {
+		"ProgramSpec.Rights": {
 			{
 				PutProgram: &PutProgram{
 					Spec: ProgramSpec{

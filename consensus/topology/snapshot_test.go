@@ -7,8 +7,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
-	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // seeded returns a state with something in every field, and commands.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates/pebbletest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // certified is a mesh, and a host outside of it with the CA and the clients.

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates/pebbletest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T, string) {}) }

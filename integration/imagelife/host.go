@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/scratch"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
 )
 
 // patience bounds each command and each wait. It must hold on a starved machine.

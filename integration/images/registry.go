@@ -29,7 +29,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // RegistryOptions says where a registry runs.

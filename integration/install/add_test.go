@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/workload/syspackage/syspackagetest"
+	"github.com/ganglion-mesh/ganglion/internal/packages/syspackage/syspackagetest"
 )
 
 // TestHostAddJoinsTwoClonedMachinesToAMesh takes two cloned machines past each obstacle into a mesh, and governs it from the laptop.

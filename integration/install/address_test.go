@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 var timeAddresses = flag.Bool("address", false, "time the moves of addresses at shutdowns and boots")

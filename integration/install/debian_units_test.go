@@ -16,8 +16,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/front/units"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/load/units"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 var serverPackages = strings.Fields(`apache2 beanstalkd bind9 caddy certbot chrony coturn cron dnsmasq docker-registry dovecot-core etcd-server

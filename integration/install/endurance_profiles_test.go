@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/pprof/profile"
 
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 )
 
 // streamBlockAllocator is the function of NATS that allocates the buffers for a stream's blocks.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 )
 
 // usage is one sample of a host.

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 var enduranceTrial = flag.Duration("endurance", 0, "run TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites for so long")

@@ -12,11 +12,11 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates/pebbletest"
 )
 
 const (

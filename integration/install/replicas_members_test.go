@@ -21,7 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // memberWriter writes numbers to a cluster, and remembers those that it has acknowledged.

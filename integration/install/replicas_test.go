@@ -20,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/examples/postgres"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 var replicaSteps = flag.String("replicas", "", "run the steps of TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults that match this expression")

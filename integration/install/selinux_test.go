@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // fakeSELinux gives a host stand-ins for the tools of SELinux. The result lists their calls.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 var ingressTrial = flag.Bool("ingress", false, "run TestExampleShopKeepsServingHTTPSThroughUpdatesAndHostFailures")

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 var shopHost = nspawn.Options{

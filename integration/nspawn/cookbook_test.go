@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 var daemons = flag.Bool("daemons", false, "run the slow daemons of the cookbook too")

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // TestContainerHostBootsAndLeavesNothingBehind boots a host, inspects it and checks that nothing is left behind.

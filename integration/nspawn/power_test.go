@@ -5,7 +5,7 @@ package nspawn
 import (
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // None of these programs flushes a file. saver has few files, and job has many. The stop signal goes

@@ -7,20 +7,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 func TestBuildSandbox(t *testing.T) {
-	testBinary(t, "workload/sandbox")
-	tiertest.Program(t, "workload/sandbox/testdata/guest")
+	testBinary(t, "internal/live/sandbox")
+	tiertest.Program(t, "internal/live/sandbox/testdata/guest")
 }
 
-// TestSandboxIsFullyEnforcedUnderThePackagedSystemdUnit runs tests of workload/sandbox in the agent's place. All of the
+// TestSandboxIsFullyEnforcedUnderThePackagedSystemdUnit runs tests of internal/live/sandbox in the agent's place. All of the
 // isolation must be enforced there.
 func TestSandboxIsFullyEnforcedUnderThePackagedSystemdUnit(t *testing.T) {
 	h := Boot(t, Options{})
-	h.CopyIn(t, testBinary(t, "workload/sandbox"), "/opt/test", 0o755)
-	h.CopyIn(t, tiertest.Program(t, "workload/sandbox/testdata/guest"), "/opt/guest", 0o755)
+	h.CopyIn(t, testBinary(t, "internal/live/sandbox"), "/opt/test", 0o755)
+	h.CopyIn(t, tiertest.Program(t, "internal/live/sandbox/testdata/guest"), "/opt/guest", 0o755)
 	h.CopyIn(t, "../../packaging/systemd/ganglion.service", "/etc/systemd/system/ganglion.service", 0o644)
 	const override = `[Service]
 Type=oneshot

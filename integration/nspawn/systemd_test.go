@@ -15,23 +15,23 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 var driverRun = flag.String("driver.run", "", "run only these tests of the systemd driver")
 
-// TestSystemdDriverSuitePassesOnABootedHost runs the tests of workload/systemd, which skip where systemd
+// TestSystemdDriverSuitePassesOnABootedHost runs the tests of internal/workload/systemd, which skip where systemd
 // is not PID 1, on a host where it is.
 func TestSystemdDriverSuitePassesOnABootedHost(t *testing.T) {
 	h := Boot(t, Options{})
-	runTests(t, h, "workload/systemd", "TestConformance/StartStop", "-test.v", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0]), "-test.run="+*driverRun)
+	runTests(t, h, "internal/workload/systemd", "TestConformance/StartStop", "-test.v", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0]), "-test.run="+*driverRun)
 }
 
 // TestCPUThrottleSuitePassesOnABootedHost runs the throttle tests on a host whose kernel enforces quotas.
 func TestCPUThrottleSuitePassesOnABootedHost(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	h := Boot(t, Options{Quotas: true})
-	runTests(t, h, "workload/systemd", "TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns", "-test.v", "-test.run=^TestThrottle")
+	runTests(t, h, "internal/workload/systemd", "TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns", "-test.v", "-test.run=^TestThrottle")
 }
 
 // TestSystemdUnitMonitoringTestsPassOnABootedHost runs the tests of the units sense on a host with systemd.
@@ -44,7 +44,7 @@ func TestSystemdUnitMonitoringTestsPassOnABootedHost(t *testing.T) {
 // TestBuildProgramsAndImagesForNspawnHosts builds the programs and the images of the hosts that the other tests boot.
 func TestBuildProgramsAndImagesForNspawnHosts(t *testing.T) {
 	tiertest.Program(t, "cmd/ganglion")
-	testBinary(t, "workload/systemd")
+	testBinary(t, "internal/workload/systemd")
 	testBinary(t, "reflexes/senses")
 	_, packages := chosenRecipes()
 	Prepare(t, Options{Packages: packages})
@@ -83,13 +83,13 @@ func failures(out string) string {
 	return strings.Join(regexp.MustCompile(`(?m)^ *(--- FAIL|\w+\.go:\d+: |panic: ).*$`).FindAllString(out, 60), "\n")
 }
 
-// BenchmarkSystemdDriver runs the benchmarks of workload/systemd on a host.
+// BenchmarkSystemdDriver runs the benchmarks of internal/workload/systemd on a host.
 func BenchmarkSystemdDriver(b *testing.B) {
 	h := Boot(b, Options{})
 	for _, name := range []string{"stamp", "floor"} { // beside the tests, which look for them there
 		h.CopyIn(b, compileC(b, name), "/opt/"+name, 0o755)
 	}
-	repeat(b, h, "workload/systemd", ".")
+	repeat(b, h, "internal/workload/systemd", ".")
 }
 
 // BenchmarkUnitsSense runs the benchmarks of the units sense on a host.
@@ -97,11 +97,11 @@ func BenchmarkUnitsSense(b *testing.B) {
 	repeat(b, Boot(b, Options{}), "reflexes/senses", "^BenchmarkUnits")
 }
 
-// compileC builds a program of workload/process/testdata that runs on any host.
+// compileC builds a program of internal/workload/process/testdata that runs on any host.
 func compileC(b *testing.B, name string) (path string) {
 	b.Helper()
 	path = filepath.Join(b.TempDir(), name)
-	if out, err := exec.Command("cc", "-O2", "-static", "-o", path, "../../workload/process/testdata/"+name+".c").CombinedOutput(); err != nil {
+	if out, err := exec.Command("cc", "-O2", "-static", "-o", path, "../../internal/workload/process/testdata/"+name+".c").CombinedOutput(); err != nil {
 		b.Skipf("needs a C compiler: %v\n%s", err, out)
 	}
 	return path

@@ -19,16 +19,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/troublestest"
 )
 
 // firstTrouble waits until the first trouble with a command is of a kind.
-func (h *history) firstTrouble(kind health.Kind) (first health.Trouble) {
+func (h *history) firstTrouble(kind troubles.Kind) (first troubles.Trouble) {
 	h.await("the mesh advises on "+string(kind), func() error {
 		return h.at(h.entry(), 2*time.Second, func(ctx context.Context, c *client.Client) error {
 			list, err := c.Troubles(ctx)
-			list = slices.DeleteFunc(list, func(t health.Trouble) bool { return t.Command == "" })
+			list = slices.DeleteFunc(list, func(t troubles.Trouble) bool { return t.Command == "" })
 			if err != nil || len(list) == 0 || list[0].Kind != kind {
 				return errors.Join(err, fmt.Errorf("the troubles are %+v", list))
 			}
@@ -40,7 +40,7 @@ func (h *history) firstTrouble(kind health.Kind) (first health.Trouble) {
 }
 
 // followAdvice runs the command of the first trouble. It must succeed, and take no older data than it has said.
-func (h *history) followAdvice(kind health.Kind) {
+func (h *history) followAdvice(kind troubles.Kind) {
 	trouble := h.firstTrouble(kind)
 	h.say("advice: %s %s", trouble.Advice, trouble.Command)
 	var got api.RecoverResponse
@@ -96,57 +96,57 @@ var lentVolume = shape{kind: group, mirrors: 1, image: true, project: true, only
 // adviceCases bring a mesh into a trouble whose first command must make all apps write again.
 var adviceCases = map[string]struct {
 	shape shape
-	kind  health.Kind
+	kind  troubles.Kind
 	cause func(h *history, copy, home string)
 }{
-	"home with a mirror":                  {shape{kind: plain, mirrors: 1, backup: true}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
-	"home of a group":                     {shape{kind: group, mirrors: 1}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
-	"home of a volume that was handed on": {lentVolume, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
-	"removed home of a borrowed volume":   {lentVolume, health.AppDown, func(h *history, _, home string) { h.giveUp(home) }},
-	"home with a backup": {shape{kind: plain, backup: true, files: true}, health.HostLost, func(h *history, copy, home string) {
+	"home with a mirror":                  {shape{kind: plain, mirrors: 1, backup: true}, troubles.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home of a group":                     {shape{kind: group, mirrors: 1}, troubles.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home of a volume that was handed on": {lentVolume, troubles.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"removed home of a borrowed volume":   {lentVolume, troubles.AppDown, func(h *history, _, home string) { h.giveUp(home) }},
+	"home with a backup": {shape{kind: plain, backup: true, files: true}, troubles.HostLost, func(h *history, copy, home string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.powerOff(home)
 	}},
-	"home with a dump": {shape{kind: plain, backup: true, dump: true}, health.HostLost, func(h *history, copy, home string) {
+	"home with a dump": {shape{kind: plain, backup: true, dump: true}, troubles.HostLost, func(h *history, copy, home string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.powerOff(home)
 	}},
-	"home after a move": {shape{kind: plain}, health.HostLost, func(h *history, copy, home string) {
+	"home after a move": {shape{kind: plain}, troubles.HostLost, func(h *history, copy, home string) {
 		_, _, other := h.roles(copy)
 		must(h.t, h.move(copy, api.MoveRequest{Host: other}))
 		h.awaitAway(copy, home)
 		h.wait(time.Minute)
 		h.powerOff(other)
 	}},
-	"host without data": {shape{kind: plain}, health.HostLost, func(h *history, copy, _ string) {
+	"host without data": {shape{kind: plain}, troubles.HostLost, func(h *history, copy, _ string) {
 		_, _, other := h.roles(copy)
 		h.powerOff(other)
 	}},
-	"lost directory": {shape{kind: plain, mirrors: 1}, health.AppDown, func(h *history, copy, home string) {
+	"lost directory": {shape{kind: plain, mirrors: 1}, troubles.AppDown, func(h *history, copy, home string) {
 		h.wait(time.Minute)
 		h.loseDirectory(home, copy)
 	}},
-	"lost writes": {shape{kind: plain, mirrors: 1}, health.WritesLost, func(h *history, copy, home string) {
+	"lost writes": {shape{kind: plain, mirrors: 1}, troubles.WritesLost, func(h *history, copy, home string) {
 		h.wait(time.Minute)
 		h.loseDirectory(home, copy)
 		h.wait(30 * time.Second)
-		h.followAdvice(health.AppDown)
+		h.followAdvice(troubles.AppDown)
 	}},
-	"damaged backup": {shape{kind: plain, backup: true, files: true}, health.RestoreFailed, func(h *history, copy, _ string) {
+	"damaged backup": {shape{kind: plain, backup: true, files: true}, troubles.RestoreFailed, func(h *history, copy, _ string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.restoreFromDamagedPacks(subject{copy: copy})
 	}},
-	"drained home": {shape{kind: plain}, health.AppDown, func(h *history, _, home string) {
+	"drained home": {shape{kind: plain}, troubles.AppDown, func(h *history, _, home string) {
 		must(h.t, h.drain(home, api.DrainRequest{Stop: true}, time.Minute))
 	}},
-	"held version": {shape{kind: plain}, health.AppDown, func(h *history, _, _ string) {
+	"held version": {shape{kind: plain}, troubles.AppDown, func(h *history, _, _ string) {
 		h.wait(time.Minute)
 		h.applyChanged(func(in *intent.Intents) {
 			in.Apps[0].Run.Command, in.Apps[0].Update.OnFailure = []string{"exit", "2"}, intent.OnFailureHold
 		})
 		h.wait(time.Minute)
 	}},
-	"freeze": {shape{kind: plain}, health.Frozen, func(h *history, _, _ string) {
+	"freeze": {shape{kind: plain}, troubles.Frozen, func(h *history, _, _ string) {
 		must(h.t, h.command("freeze", func(ctx context.Context, c *client.Client) error { return errOf(c.Freeze(ctx, api.FreezeRequest{})) }))
 	}},
 }
@@ -173,7 +173,7 @@ func TestFirstSuggestedCommandMovesDataOffACordonedHost(t *testing.T) {
 		}
 		home := h.dataOf(copy).Host
 		cordon(home)
-		h.followAdvice(health.HostCordoned)
+		h.followAdvice(troubles.HostCordoned)
 		h.awaitAway(copy, home)
 		cordon("none")
 	})
@@ -199,7 +199,7 @@ func TestStartingWithoutDataIsNotSuggestedWhileAMirrorHostIsOff(t *testing.T) {
 
 		h.end(off)
 		h.wait(time.Minute)
-		h.followAdvice(health.AppDown)
+		h.followAdvice(troubles.AppDown)
 	})
 }
 
@@ -224,29 +224,29 @@ var readingCommands = []string{
 }
 
 // excusedAdvice lists the kinds whose command no case follows, by the reason.
-var excusedAdvice = map[string][]health.Kind{
-	"make replicas and the tests of cli follow it": {health.QuorumOnOneHost},
+var excusedAdvice = map[string][]troubles.Kind{
+	"make replicas and the tests of cli follow it": {troubles.QuorumOnOneHost},
 	"it repeats what the mesh does by itself": {
-		health.TargetCheck, health.BackupLate, health.ProofFailed, health.ProofSkipped,
-		health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal,
+		troubles.TargetCheck, troubles.BackupLate, troubles.ProofFailed, troubles.ProofSkipped,
+		troubles.NotifyFails, troubles.NoCertificate, troubles.CertificateEnds, troubles.CertificateRenewal,
 	},
-	"it undoes a command of the user":                {health.LivePaused, health.NeedsStopped, health.MaintenanceStopped},
-	"it only follows the maintenance that runs":      {health.Maintenance},
-	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost, health.MountHome},
-	"the case of lost writes follows that command":   {health.DataOlder},
-	"it ends a run of a job, and no history has one": {health.JobHangs},
+	"it undoes a command of the user":                {troubles.LivePaused, troubles.NeedsStopped, troubles.MaintenanceStopped},
+	"it only follows the maintenance that runs":      {troubles.Maintenance},
+	"it touches no data, and has tests of its own":   {troubles.HostDiskLow, troubles.DataDisk, troubles.OneHost, troubles.MountHome},
+	"the case of lost writes follows that command":   {troubles.DataOlder},
+	"it ends a run of a job, and no history has one": {troubles.JobHangs},
 }
 
 func TestEverySuggestedCommandIsTestedOrExempt(t *testing.T) {
 	covered := slices.Concat(slices.Collect(maps.Values(excusedAdvice))...)
-	covered = append(covered, health.HostCordoned) // TestFirstSuggestedCommandMovesDataOffACordonedHost
+	covered = append(covered, troubles.HostCordoned) // TestFirstSuggestedCommandMovesDataOffACordonedHost
 	for _, c := range adviceCases {
 		covered = append(covered, c.kind)
 	}
 
 	// A detector may name another command than its row, so the example of each kind counts too.
-	healthtest.Each(t, time.Now(), func(t *testing.T, _ health.Input, example health.Trouble) {
-		row := health.Table[slices.IndexFunc(health.Table, func(row health.TroubleDefinition) bool { return row.Kind == example.Kind })]
+	troublestest.Each(t, time.Now(), func(t *testing.T, _ troubles.Input, example troubles.Trouble) {
+		row := troubles.Table[slices.IndexFunc(troubles.Table, func(row troubles.TroubleDefinition) bool { return row.Kind == example.Kind })]
 		for _, advised := range []string{row.Command, strings.TrimPrefix(example.Command, "ganglion ")} {
 			reads := slices.ContainsFunc(readingCommands, func(command string) bool { return strings.HasPrefix(advised+" ", command+" ") })
 			if advised != "" && !reads && !slices.Contains(covered, row.Kind) {
@@ -268,7 +268,7 @@ var detectorAdvice = map[string][]string{
 // The examples reach only one remedy of each kind, so this test reads the others from the source.
 func TestEveryRemedyInTheSourceIsTestedOrExempt(t *testing.T) {
 	known := append(slices.Concat(slices.Collect(maps.Values(detectorAdvice))...), readingCommands...)
-	paths, _ := filepath.Glob("../../internal/health/*.go")
+	paths, _ := filepath.Glob("../../internal/troubles/*.go")
 	found := 0
 	for _, path := range paths {
 		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)

@@ -21,8 +21,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lending"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
 // drawDamage is draw with damage to mirrors and to the repository, and with many backups and checks.

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // finish ends all faults, undoes what keeps the apps from running, and judges the history.
@@ -86,18 +86,18 @@ func (h *history) dismissFailedRestores() {
 func (h *history) proveNewBackups() {
 	proved := map[string]bool{}
 	for {
-		var troubles []client.Trouble
+		var found []client.Trouble
 		must(h.t, h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) (err error) {
-			troubles, err = c.Troubles(ctx)
+			found, err = c.Troubles(ctx)
 			return err
 		}))
-		i := slices.IndexFunc(troubles, func(t client.Trouble) bool { return t.Kind == health.ProofFailed && !proved[t.Command] })
+		i := slices.IndexFunc(found, func(t client.Trouble) bool { return t.Kind == troubles.ProofFailed && !proved[t.Command] })
 		if i < 0 {
 			return
 		}
 
-		words := strings.Fields(troubles[i].Command)
-		proved[troubles[i].Command] = true
+		words := strings.Fields(found[i].Command)
+		proved[found[i].Command] = true
 		h.prove(words[len(words)-1]) // if this fails, the trouble stays
 	}
 }

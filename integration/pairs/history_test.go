@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 // hosts are those of each world.

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // troubles returns an error that lists the warnings and critical troubles of the mesh. A history backs up only its apps, so the
@@ -24,7 +24,7 @@ func (h *history) troubles() error {
 	return h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) error {
 		list, err := c.Troubles(ctx)
 		for _, t := range list {
-			if t.Level.AtLeast(api.TroubleWarning) && (t.Kind != health.SecretsUnsaved || h.repository.Location == "") {
+			if t.Level.AtLeast(api.TroubleWarning) && (t.Kind != troubles.SecretsUnsaved || h.repository.Location == "") {
 				err = errors.Join(err, fmt.Errorf("%+v", t))
 			}
 		}

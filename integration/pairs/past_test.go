@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -69,7 +68,7 @@ func (h *history) bootAfterWeeks(host string) {
 	off := h.powerOff(host)
 	if !slices.ContainsFunc(h.openFaults(), func(f *fault) bool { return f.kind == fullDisk && f.host == host }) {
 		h.say("    it has had weeks of repairs")
-		dir := filepath.Join(h.world.dataDir(host), reflexer.Dir)
+		dir := filepath.Join(h.world.dataDir(host), "reflexes")
 		must(h.t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), writeDurably(filepath.Join(dir, "state.json"), state)))
 	}
 	h.end(off)

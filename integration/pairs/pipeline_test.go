@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 func (h *history) meshPortOf(host string) string { return net.JoinHostPort(h.world.addr(host), "7947") }

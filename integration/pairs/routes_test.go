@@ -43,7 +43,7 @@ var excused = map[string][]string{
 
 // A route for agents alone needs no entry, because the agents of a history call it.
 func TestRandomTestsCoverEveryWritingRoute(t *testing.T) {
-	source, err := os.ReadFile("../../agent/server/routes.go")
+	source, err := os.ReadFile("../../agent/internal/server/routes.go")
 	must(t, err)
 	listed := slices.Concat(slices.Collect(maps.Values(excused))...)
 	for _, op := range operations {

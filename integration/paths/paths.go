@@ -18,7 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // Machine is a host or a neighbour.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // Projects are two sets with several networks each, as Compose projects have them:

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // OverSecondUplinks gives each host a second link to the neighbour, which a source rule chooses,

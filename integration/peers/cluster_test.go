@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/ganglion-mesh/ganglion/integration/images"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 const oneOffApps = `

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // TestTunnelSuitePassesOnAWireGuardKernel runs the tests of the link on a kernel with WireGuard. One of them captures the
@@ -18,7 +18,7 @@ func TestTunnelSuitePassesOnAWireGuardKernel(t *testing.T) {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}
 	tests := tiertest.Built(t, "link.test", func(path string) error {
-		return tiertest.Run("../..", "env", "CGO_ENABLED=0", "go", "test", "-c", "-tags=heavy", "-vet=off", "-ldflags=-s -w", "-o", path, "./agent/services/link")
+		return tiertest.Run("../..", "env", "CGO_ENABLED=0", "go", "test", "-c", "-tags=heavy", "-vet=off", "-ldflags=-s -w", "-o", path, "./internal/network/link")
 	})
 	h := host{Boot(t, Options{}), t}
 	h.CopyIn(t, tests, "/root/link.test")

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // agentKeys are the keys of the agent's configuration that users were promised.
@@ -214,7 +214,7 @@ var (
 // TestDocsListExactlyTheAPIRoutes checks that the pages document every route of the API, and no other.
 func TestDocsListExactlyTheAPIRoutes(t *testing.T) {
 	var served, found []string
-	for _, m := range route.FindAllStringSubmatch(text(t, "agent/server/routes.go"), -1) {
+	for _, m := range route.FindAllStringSubmatch(text(t, "agent/internal/server/routes.go"), -1) {
 		served = append(served, m[1])
 	}
 	if len(served) < 20 {

@@ -18,10 +18,10 @@ const module = "github.com/ganglion-mesh/ganglion/"
 // layers below. A name with a final slash covers the subtree, and the longest name decides.
 var layers = [][]string{
 	{"internal/lib/"}, // helpers, which know nothing of the product
-	{"intent/", "internal/lending", "internal/scratchcopy"}, // the vocabulary
+	{"intent/", "internal/spec/lending", "internal/spec/scratchcopy"}, // the vocabulary
 	{"consensus/", "events", "gossip/", "reflexes/", "trust", "workload/"},
-	{"agent/api", "agent/names", "agent/reach"}, // what travels between agents and clients
-	{"internal/front/", "internal/health/"},     // what users write and read
+	{"agent/api", "internal/wire/names", "internal/wire/reach"}, // what travels between agents and clients
+	{"internal/front/", "internal/troubles/"},                   // what users write and read
 	{"agent/", "client"},
 	{"dashboard/"},
 	{"cmd/"},
@@ -34,21 +34,21 @@ type rule struct {
 	why            string
 }
 
-var components, roles = layers[2], []string{"agent/leader", "agent/reflexer", "agent/server", "agent/services"}
+var components, roles = layers[2], []string{"agent/internal/leader", "agent/internal/reflexer", "agent/internal/server", "internal/network"}
 
 var rules = []rule{
-	{from: []string{"consensus/"}, not: components[1:], but: []string{"workload/image"}, why: "package agent wires the components"},
-	{from: []string{"events", "gossip/", "trust"}, not: components, but: []string{"gossip/gossiptest"}, why: "package agent wires the components"},
+	{from: []string{"consensus/"}, not: components[1:], but: []string{"internal/packages/image"}, why: "package agent wires the components"},
+	{from: []string{"events", "gossip/", "trust"}, not: components, but: []string{"internal/testkit/gossiptest"}, why: "package agent wires the components"},
 	{from: []string{"reflexes/"}, not: []string{"consensus/", "events", "gossip/", "trust", "workload/"}, why: "package agent wires the components"},
 	{from: []string{"workload/"}, not: components[:len(components)-1], why: "package agent wires the components"},
 	{
-		from: []string{"consensus/topology"}, not: []string{"consensus", "consensus/planner", "consensus/live"},
+		from: []string{"consensus/topology"}, not: []string{"consensus", "consensus/planner", "internal/live/decide"},
 		why: "the planner only proposes, so it may change in any release",
 	},
-	{from: []string{"workload/", "agent/copies"}, not: []string{"workload/process", "workload/systemd"}, why: "drivers are known only by their contract"},
+	{from: []string{"workload/", "internal/copies"}, not: []string{"internal/workload/process", "internal/workload/systemd"}, why: "drivers are known only by their contract"},
 	{from: []string{"agent/"}, not: roles, but: []string{"agent"}, why: "only package agent knows the roles"},
 	{
-		from: []string{"agent/"}, not: []string{"client", "workload/image/source", "internal/front/credentials", "internal/front/failover"},
+		from: []string{"agent/"}, not: []string{"client", "internal/packages/image/source", "internal/login", "internal/login/failover"},
 		why: "an agent is no client, and asks no registry",
 	},
 	{
@@ -56,7 +56,7 @@ var rules = []rule{
 		why: "clients know an agent only by its API",
 	},
 	{
-		from: []string{"agent/ingress/proxy", "agent/services/forward"}, not: append([]string{"agent/"}, components...),
+		from: []string{"internal/ingress/proxy", "internal/network/forward"}, not: append([]string{"agent/"}, components...),
 		why: "a process of its own must stay small",
 	},
 	{
@@ -67,11 +67,11 @@ var rules = []rule{
 
 // pure packages read no clock, start no goroutine and do no I/O, so tests step them in virtual time.
 var pure = []string{
-	"agent/alerts", "agent/leases", "agent/names", "agent/reach", "consensus/live", "consensus/planner", "consensus/topology", "dashboard/overview",
-	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/lib/clip", "internal/lib/fields", "internal/front/eventtext",
-	"internal/front/statustext", "internal/health", "internal/lib/lazyregexp", "internal/lib/linediff",
+	"internal/troubles/alerts", "internal/mesh/leases", "internal/wire/names", "internal/wire/reach", "internal/live/decide", "consensus/planner", "consensus/topology", "internal/dashboard/overview",
+	"internal/load/compose", "internal/load/compose/model", "internal/spec/cron", "internal/spec/expr", "internal/lib/clip", "internal/lib/fields", "internal/eventlog/eventtext",
+	"internal/troubles/statustext", "internal/troubles", "internal/lib/lazyregexp", "internal/lib/linediff",
 	"internal/lib/pathtree", "internal/lib/phrase", "internal/lib/radix", "internal/lib/textfile", "reflexes",
-	"internal/lending", "internal/scratchcopy", "workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
+	"internal/spec/lending", "internal/spec/scratchcopy", "workload", "internal/packages/image", "internal/packages/signature", "cmd/ganglion/internal/hostadd/plan",
 }
 
 // impure are imports that a pure package may not have.
@@ -107,8 +107,8 @@ func TestImportsFollowThePackageLayers(t *testing.T) {
 
 func TestLayeringRulesRejectForbiddenImports(t *testing.T) {
 	for dir, imported := range map[string]string{
-		"agent/notifier": "dashboard/overview", "internal/lib/sleep": "intent", "gossip": "consensus", "agent/leader": "agent/server",
-		"client": "agent/mesh", "workload/process": "workload/systemd", "agent": "internal/lib/waittest",
+		"agent/internal/notifier": "internal/dashboard/overview", "internal/lib/sleep": "intent", "gossip": "consensus", "agent/internal/leader": "agent/internal/server",
+		"client": "internal/mesh", "internal/workload/process": "internal/workload/systemd", "agent": "internal/testkit/waittest",
 	} {
 		if refusal(dir, imported) == "" {
 			t.Errorf("%s may import %s", dir, imported)
@@ -218,7 +218,7 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 // Commands and the dashboard's reads go through package client, which alone spells their routes.
 func TestCommandsHardcodeNoAPIRoute(t *testing.T) {
 	for dir, files := range sources(t) {
-		if !within(dir, "cmd/") && dir != "dashboard/watch" {
+		if !within(dir, "cmd/") && dir != "internal/dashboard/watch" {
 			continue
 		}
 		for _, f := range files {

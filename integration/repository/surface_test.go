@@ -69,7 +69,7 @@ func commandLines(t *testing.T) (out []string) {
 
 func routeLines(t *testing.T) (out []string) {
 	t.Helper()
-	for _, m := range route.FindAllStringSubmatch(text(t, "agent/server/routes.go"), -1) {
+	for _, m := range route.FindAllStringSubmatch(text(t, "agent/internal/server/routes.go"), -1) {
 		out = append(out, "route "+m[1])
 	}
 	return out

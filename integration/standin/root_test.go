@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // privateRoot is set to a directory for the test that runs in the private root. That directory has

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 func TestBuildReleases(t *testing.T) { rig.Released(t, rig.Level6Release) }

@@ -13,10 +13,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 var (
@@ -195,7 +195,7 @@ func awaitTrouble(m *Mesh, cause string) {
 			return err
 		}
 		o := overview.Build(in, time.Now())
-		if o.Level != health.Critical || !strings.HasPrefix(o.Troubles[0].Text, "No host holds 10.0.9.9") ||
+		if o.Level != troubles.Critical || !strings.HasPrefix(o.Troubles[0].Text, "No host holds 10.0.9.9") ||
 			!strings.Contains(o.Troubles[0].Why, cause) || strings.Contains(strings.ReplaceAll(o.Headline, "not well", ""), "well") {
 			return fmt.Errorf("want %q in %+v", cause, o.Summary)
 		}

@@ -11,18 +11,18 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/data"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/removed"
-	"github.com/ganglion-mesh/ganglion/workload/scratch"
-	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/removed"
+	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
+	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
 )
 
 // lifeDriver is the driver for one run of an agent. A kill of the agent disconnects it, so
 // calls during the shutdown have no effect, as if the process were gone.
 type lifeDriver struct {
 	workload.Driver
-	data.DefaultDirLayout
+	volumes.DefaultDirLayout
 	kernel     *workloadtest.Host
 	program    func([]string) []string      // as Config.Program
 	entrypoint func(workload.Spec) []string // as Config.Entrypoint
@@ -37,7 +37,7 @@ type lifeDriver struct {
 func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
 	return &lifeDriver{
 		Driver:           workloadtest.NewMemory(h),
-		DefaultDirLayout: data.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{}),
+		DefaultDirLayout: volumes.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{}),
 		scratch: scratch.Open(filepath.Dir(apps)),
 	}
 }

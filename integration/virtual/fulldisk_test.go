@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // TestLeaderWithAFullDiskHandsOverAndNoCopyStops proves the promise about a leader's full disk (L9). The file systems

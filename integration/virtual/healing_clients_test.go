@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 )
 
 const (

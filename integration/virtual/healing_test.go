@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // Healing may lose this many more requests: a share of all, and a few besides. Two runs of a history differ by chance, and a

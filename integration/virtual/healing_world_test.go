@@ -16,9 +16,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // Span is the life of one process of a copy, as the kernel of its host saw it.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // TestMeshSurvivesRandomMachineEvents takes five hosts through random events in the life of a machine. The operator types only what the

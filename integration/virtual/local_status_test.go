@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 func TestAFinishedJobIsNotDegradedOnItsHost(t *testing.T) {

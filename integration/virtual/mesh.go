@@ -35,9 +35,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // maxHosts bounds a mesh. Every host holds all members, so memory grows with the square.

@@ -14,11 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // awaitTroubleOfKind waits for a trouble of the given kind, as a cause or as an effect.
-func awaitTroubleOfKind(m *Mesh, kind health.Kind) (found api.Trouble) {
+func awaitTroubleOfKind(m *Mesh, kind troubles.Kind) (found api.Trouble) {
 	m.Await(3*time.Minute, "the trouble "+string(kind), func(ctx context.Context) error {
 		list, err := client.New(client.Config{Agent: m.Hosts[0].Client}).Troubles(ctx)
 		if err != nil {
@@ -53,14 +53,14 @@ func TestMissingDataOfOneShardIsCritical(t *testing.T) {
 		m.Form()
 		applyWithRows(m, App("db", 2), 2)
 		m.must("lose", os.RemoveAll(m.Hosts[0].CopyDir("db/1")))
-		if got := awaitTroubleOfKind(m, health.DataMissing); strings.Contains(got.Command, "restart") {
+		if got := awaitTroubleOfKind(m, troubles.DataMissing); strings.Contains(got.Command, "restart") {
 			t.Errorf("the advice ends the process that may still have the data: %+v", got)
 		}
 		typeCommand(m, 1, "The data of db/1 is missing", "status", "--check")
 
 		typeCommand(m, 0, "", "restart", "db/1", "--detach")
 		Sleep(time.Minute)
-		got := awaitTroubleOfKind(m, health.DataMissing)
+		got := awaitTroubleOfKind(m, troubles.DataMissing)
 		if text := got.Why + got.Advice + got.Command; strings.Count(text, "ganglion restart db/1") != 1 || strings.Contains(text, "apply") {
 			t.Errorf("with one shard down: %+v", got)
 		}
@@ -69,7 +69,7 @@ func TestMissingDataOfOneShardIsCritical(t *testing.T) {
 		Sleep(10 * time.Second)
 		typeCommand(m, 0, "", "restart", "db/0", "--detach")
 		Sleep(time.Minute)
-		got = awaitTroubleOfKind(m, health.AppDown)
+		got = awaitTroubleOfKind(m, troubles.AppDown)
 		if text := got.Why + got.Advice + got.Command; strings.Count(text, "ganglion restart db/0") != 1 || strings.Contains(text, "apply") {
 			t.Errorf("with all shards down: %+v", got)
 		}
@@ -115,7 +115,7 @@ func TestFullDiskDeletesOnlyKeptDataThatTheMeshStillHas(t *testing.T) {
 			fillDisk(t, full)
 			Sleep(time.Second)
 		}
-		if got := awaitTroubleOfKind(m, health.HostKeptData); len(kept("deleted")) != 1 || len(kept("moved")) != 0 {
+		if got := awaitTroubleOfKind(m, troubles.HostKeptData); len(kept("deleted")) != 1 || len(kept("moved")) != 0 {
 			t.Errorf("the host keeps %v and %v: %+v", kept("deleted"), kept("moved"), got)
 		}
 		makeRoom(t, m, full)

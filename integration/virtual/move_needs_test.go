@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // unevenHosts says which hosts lack the program of each app.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/gossip/gossiptest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/gossiptest"
 )
 
 // dialPatience is the dial timeout, the same as in agents.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // TestKillForMemoryIsReported: the event and the status of a copy name a kill for memory, until

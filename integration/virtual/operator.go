@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // Login makes an operator's token with the rights of req, logs in with it at a host that is up, and returns the

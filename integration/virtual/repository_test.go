@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 // nas is the backup target of that name, in a directory.

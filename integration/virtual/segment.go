@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/workload/vip"
+	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
 )
 
 // segment holds the interfaces of the hosts that are switched on, for the addresses that they
@@ -78,13 +78,13 @@ func (h *Host) SetBusy(busy bool) {
 	h.links.busy = busy
 }
 
-// lifeInterfaces is the addresses.Kernel of one run of an agent. A killed agent changes nothing.
+// lifeInterfaces is the floating.Kernel of one run of an agent. A killed agent changes nothing.
 type lifeInterfaces struct {
 	*interfaces
 	gone <-chan struct{}
 }
 
-// List implements addresses.Kernel.
+// List implements floating.Kernel.
 func (l lifeInterfaces) List() (list []vip.InterfaceAddress, err error) {
 	l.segment.mu.Lock()
 	defer l.segment.mu.Unlock()
@@ -99,7 +99,7 @@ func (l lifeInterfaces) List() (list []vip.InterfaceAddress, err error) {
 	return list, nil
 }
 
-// Put implements addresses.Kernel. The kernel removes the address as late as it may.
+// Put implements floating.Kernel. The kernel removes the address as late as it may.
 func (l lifeInterfaces) Put(_ string, a netip.Prefix, life time.Duration) error {
 	return l.change(func() {
 		for name, other := range l.segment.hosts {
@@ -111,7 +111,7 @@ func (l lifeInterfaces) Put(_ string, a netip.Prefix, life time.Duration) error 
 	})
 }
 
-// Remove implements addresses.Kernel.
+// Remove implements floating.Kernel.
 func (l lifeInterfaces) Remove(_ string, a netip.Prefix) error {
 	return l.change(func() { delete(l.claimed, a) })
 }
@@ -128,10 +128,10 @@ func (l lifeInterfaces) change(do func()) error {
 	}
 }
 
-// Announce implements addresses.Kernel.
+// Announce implements floating.Kernel.
 func (lifeInterfaces) Announce(string, netip.Addr) error { return nil }
 
-// Busy implements addresses.Kernel.
+// Busy implements floating.Kernel.
 func (l lifeInterfaces) Busy(netip.Addr) bool {
 	l.segment.mu.Lock()
 	defer l.segment.mu.Unlock()

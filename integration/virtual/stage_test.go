@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // steps returns the leaders' events about a staged reflex. dry counts, by host, the actions
@@ -200,7 +200,7 @@ func takenBack(t *testing.T, m *Mesh, rule intent.Reflex, before int) {
 	if err := m.Hosts[0].Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil {
 		t.Fatal(err)
 	}
-	if troubles := health.ReflexTroubles(hosts, time.Now()); len(troubles) != 1 || troubles[0].Kind != health.ReflexTakenBack {
-		t.Errorf("the troubles are %+v", troubles)
+	if found := troubles.ReflexTroubles(hosts, time.Now()); len(found) != 1 || found[0].Kind != troubles.ReflexTakenBack {
+		t.Errorf("the troubles are %+v", found)
 	}
 }

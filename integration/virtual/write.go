@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/front/failover"
+	"github.com/ganglion-mesh/ganglion/internal/login/failover"
 )
 
 // writeAt returns the host for a write: the first of hosts that reaches a leader, as a login

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // example returns the example of the reference, as printed there.

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/intent/expr"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // Bounds on the input.
@@ -28,7 +28,7 @@ const (
 
 // Parse reads one file of declarations. filename is used in messages only. The intents
 // are valid, and have no defaults filled. The error is an *Error, and includes the
-// problems that packages intent and intent/expr find, with their positions.
+// problems that packages intent and internal/spec/expr find, with their positions.
 func Parse(filename string, src []byte) (intent.Intents, error) {
 	return ParseJudged(filename, src, nil)
 }

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/fields"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/docstest"
 )
 
 var update = flag.Bool("update", false, "write docs/fields.md")

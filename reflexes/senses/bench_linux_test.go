@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // delays are the times from a change to the emission of its fact.

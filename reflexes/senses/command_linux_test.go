@@ -139,7 +139,9 @@ func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 
 // says returns a command that only prints text.
 func says(text string) func(context.Context) CommandResult {
-	return func(context.Context) CommandResult { return CommandResult{Started: true, Exited: true, Stdout: []byte(text)} }
+	return func(context.Context) CommandResult {
+		return CommandResult{Started: true, Exited: true, Stdout: []byte(text)}
+	}
 }
 
 func TestNewCommandRefusesInvalidConfig(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // HostConfig configures the senses that poll files in /proc: NewMemory, NewCPU, NewLoad and NewFileHandleUsage.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // awaitReading measures one copy until good accepts the reading.

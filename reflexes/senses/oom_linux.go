@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // OOMConfig configures the sense that counts OOM kills.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // oomCounter reads the kernel's count of OOM kills in one memory cgroup.

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // CopiesConfig configures the senses that measure individual copies: NewUsage, NewCopyPressure and NewOOM.

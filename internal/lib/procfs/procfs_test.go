@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 func TestParsePressure(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/login"
 )
 
 const addLong = `Makes machines hosts of the mesh, through your own ssh, as root or with sudo. It checks
@@ -28,7 +28,7 @@ a login that has ended. If it is interrupted, run it again.`
 type addCmd struct {
 	hostadd.Config
 	cli   *cli
-	login *credentials.Login // the login for the mesh; nil if there is none yet, or none is needed
+	login *login.Login // the login for the mesh; nil if there is none yet, or none is needed
 }
 
 func addCommand(c *cli) *cobra.Command {
@@ -83,8 +83,8 @@ func (a *addCmd) chooseMesh(ctx context.Context) error {
 		if c.login+c.sshDest != "" {
 			return usagef("add: --mesh goes with neither --login nor --ssh")
 		}
-		if _, err := credentials.Open(c.getenv).Find(a.MeshName); err != nil {
-			return usageError(credentials.CheckName(a.MeshName))
+		if _, err := login.Open(c.getenv).Find(a.MeshName); err != nil {
+			return usageError(login.CheckName(a.MeshName))
 		}
 		c.login = a.MeshName
 	}
@@ -97,7 +97,7 @@ func (a *addCmd) chooseMesh(ctx context.Context) error {
 		a.login, a.Mesh = t.Login, c.mesh()
 		a.MeshID, err = t.Login.MeshID()
 		return err
-	case !named && !credentials.HasLocalAgent():
+	case !named && !login.HasLocalAgent():
 		return nil
 	}
 

@@ -12,13 +12,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // ensureLogin makes sure that this machine has a working login for the mesh, and that the login knows the ssh destinations
 // of the hosts. If needed, it creates an operator token through admin and logs in with it.
-func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error {
+func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []login.SSHHost) error {
 	if a.login == nil && a.Mesh != nil { // the mesh is reached by a socket or an explicit address, so no login is needed
 		return nil
 	}
@@ -35,7 +35,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 	if err != nil {
 		return err
 	}
-	l := &loginCmd{addr: addr, store: credentials.Open(a.cli.getenv)}
+	l := &loginCmd{addr: addr, store: login.Open(a.cli.getenv)}
 
 	operator := strings.ToLower(a.cli.getenv("USER"))
 	if intent.CheckName(operator) != nil {
@@ -47,7 +47,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 	}
 
 	var res loginResult
-	if err = l.prepareLogin(token.Token, name, "", credentials.Dir(a.cli.getenv)); err == nil {
+	if err = l.prepareLogin(token.Token, name, "", login.Dir(a.cli.getenv)); err == nil {
 		res, err = l.exchangeToken(ctx)
 	}
 	if err != nil {
@@ -57,7 +57,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 
 	// A local agent would normally receive this machine's commands, but it is not part of the new mesh. Make the new login
 	// the default, so that commands go to that mesh.
-	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.HasLocalAgent() {
+	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && login.HasLocalAgent() {
 		err = l.store.SetDefault(res.Login)
 	}
 	a.Progress("")
@@ -66,7 +66,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 }
 
 // reachableMeshAddr returns an address at which this machine can connect to the mesh port of one of the hosts.
-func reachableMeshAddr(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) (string, error) {
+func reachableMeshAddr(ctx context.Context, admin *client.Client, hosts []login.SSHHost) (string, error) {
 	listed, err := admin.Hosts(ctx)
 	if err != nil {
 		return "", err

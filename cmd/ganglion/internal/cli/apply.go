@@ -15,10 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // applyCmd holds the flags of one run of ganglion apply.
@@ -307,7 +307,7 @@ func (a *applyCmd) printAddressesAndTroubles(ctx context.Context, apps []topolog
 		printPublishedPorts(a.cli, apps, verdict)
 		printURLs(a.cli, routed, fault)
 	}
-	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.TroublesOfApps(apps), health.Warning)
+	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.TroublesOfApps(apps), troubles.Warning)
 }
 
 // applySummary returns the summary line of a successful apply.

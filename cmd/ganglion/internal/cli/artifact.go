@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 func artifactCommand(c *cli) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
 // The image has neither ENTRYPOINT nor CMD, and the app that stays for the volume has no command either. The

@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 )
 
 // The exit codes of the commands. plan and diff use them differently: 1 is any error, and 2 means that there are changes.

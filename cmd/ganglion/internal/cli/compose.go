@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 const composeLong = `Prints the services of a Compose file as apps, and changes nothing. No agent is needed.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
 
 func TestComposeFileDeclaresItsBackup(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/login"
 )
 
 // mesh returns the client through which this command talks to the mesh. The client connects at its first request.
@@ -23,11 +23,11 @@ func (c *cli) mesh() *client.Client {
 
 // agentTarget returns the address or login of the agent that this command calls. Its Files are the certificate, the key
 // and the CA in use; they are empty for a unix socket.
-func (c *cli) agentTarget() (credentials.AgentEndpoint, error) {
+func (c *cli) agentTarget() (login.AgentEndpoint, error) {
 	if c.sshDest != "" {
-		return credentials.AgentEndpoint{}, nil
+		return login.AgentEndpoint{}, nil
 	}
-	t, err := credentials.Choose(c.getenv, "", c.login, credentials.HasLocalAgent())
+	t, err := login.Choose(c.getenv, "", c.login, login.HasLocalAgent())
 	return t, usageError(err)
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 const convertLong = `Prints services and timers of systemd as apps, and changes nothing. No agent is needed.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // printKeptData prints where, and for how long, the data of removed apps is kept.

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/debuginfo/debuginfotest"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo/debuginfotest"
 )
 
 // TestDebugArchiveIsWrittenWithoutALeader: two of three voters are off. The archive has the other hosts, and names

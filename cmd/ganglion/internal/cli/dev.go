@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
-	"github.com/ganglion-mesh/ganglion/dashboard/webui"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/webui"
 )
 
 // maxDevHosts is the most hosts that ganglion dev starts.

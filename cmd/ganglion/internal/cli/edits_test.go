@@ -24,8 +24,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/edits"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 var (

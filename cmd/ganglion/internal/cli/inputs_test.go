@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 const (

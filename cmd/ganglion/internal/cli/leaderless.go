@@ -10,8 +10,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // printNoLeaderWarning warns that an answer came without a leader, and says where it came from. It prints nothing if l is nil.
@@ -26,7 +26,7 @@ func (c *cli) printNoLeaderWarning(l *api.Leaderless) {
 // no leader to ask.
 func (c *cli) printLocalReflexTroubles(ctx context.Context) {
 	hosts, _ := c.mesh().Stale().Hosts(ctx) // ignore the error: the status output is useful even without the hosts
-	c.printTroubles(c.errs, c.errIsTerminal, health.ReflexTroubles(hosts, time.Now()), health.Warning)
+	c.printTroubles(c.errs, c.errIsTerminal, troubles.ReflexTroubles(hosts, time.Now()), troubles.Warning)
 }
 
 // runWithStaleReads runs a read-only command whose reads also work without a leader. If no leader answered, it prints a

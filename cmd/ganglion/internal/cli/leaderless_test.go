@@ -12,11 +12,11 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
-	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // survivor types commands on one host of a mesh in virtual time.
@@ -131,10 +131,10 @@ func TestOverviewWithoutAQuorum(t *testing.T) {
 		defer cancel()
 		var shown overview.Overview
 		watch.Run(ctx, client.New(client.Config{Agent: m.Host("h1").Client}), func(o overview.Overview) { shown = o })
-		says := slices.ContainsFunc(shown.Troubles, func(t health.Trouble) bool {
+		says := slices.ContainsFunc(shown.Troubles, func(t troubles.Trouble) bool {
 			return t.Text == "No leader: 2 of 3 voters are lost (h2, h3)." && t.Command == "ganglion recover --lost h2,h3"
 		})
-		if !says || !shown.Leaderless || shown.Level != health.Critical || len(shown.Apps) != 2 || len(shown.Hosts) != 3 {
+		if !says || !shown.Leaderless || shown.Level != troubles.Critical || len(shown.Apps) != 2 || len(shown.Hosts) != 3 {
 			t.Errorf("%+v", shown)
 		}
 	})

@@ -18,11 +18,11 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/front/failover"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/login/failover"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 const (
@@ -45,11 +45,11 @@ With --dir it only writes cert.pem, key.pem and ca.pem there, as for a CI system
 
 // loginResult is the JSON output of login.
 type loginResult struct {
-	Mesh  string             `json:"mesh"`
-	Addr  string             `json:"addr"`
-	Dir   string             `json:"dir"`
-	Login string             `json:"login,omitempty"` // the name of the login; empty with --dir
-	Hosts []credentials.Host `json:"hosts"`
+	Mesh  string       `json:"mesh"`
+	Addr  string       `json:"addr"`
+	Dir   string       `json:"dir"`
+	Login string       `json:"login,omitempty"` // the name of the login; empty with --dir
+	Hosts []login.Host `json:"hosts"`
 	api.Operator
 }
 
@@ -67,7 +67,7 @@ func loginCommand(c *cli) *cobra.Command {
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		l := &loginCmd{store: credentials.Open(c.getenv)}
+		l := &loginCmd{store: login.Open(c.getenv)}
 		run := l.exchangeToken
 		name = cmp.Or(name, c.login)
 		if l.addr, err = parseLoginAddr(args[0]); err != nil {
@@ -77,7 +77,7 @@ func loginCommand(c *cli) *cobra.Command {
 			run = l.changeAddress
 		} else if token, err = readTokenFlags("login", token, tokenFile); err != nil {
 			return err
-		} else if err = l.prepareLogin(token, name, dir, credentials.Dir(c.getenv)); err != nil {
+		} else if err = l.prepareLogin(token, name, dir, login.Dir(c.getenv)); err != nil {
 			return usagef("login: %w", err)
 		}
 
@@ -104,19 +104,19 @@ func printLogin(c *cli, res loginResult) {
 	if res.Login == "" {
 		addrs := []string{res.Addr}
 		for _, h := range res.Hosts {
-			if addr := "https://" + h.Addr; addr != res.Addr && len(addrs) < credentials.MaxHosts {
+			if addr := "https://" + h.Addr; addr != res.Addr && len(addrs) < login.MaxHosts {
 				addrs = append(addrs, addr)
 			}
 		}
 		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellQuote(strings.Join(addrs, ",")))
-		for i, name := range credentials.Vars {
-			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellQuote(filepath.Join(res.Dir, credentials.Files[i])))
+		for i, name := range login.Vars {
+			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellQuote(filepath.Join(res.Dir, login.Files[i])))
 		}
 		return
 	}
 
 	fmt.Fprintf(c.out, "\n%s\n", c.defaultAgentText())
-	if t, _ := credentials.Choose(c.getenv, "", "", credentials.HasLocalAgent()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
+	if t, _ := login.Choose(c.getenv, "", "", login.HasLocalAgent()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
 		fmt.Fprintf(c.out, "For this login, say --login %s, or make it the default: ganglion logins use %[1]s\n", res.Login)
 	}
 }
@@ -125,9 +125,9 @@ func printLogin(c *cli, res loginResult) {
 type loginCmd struct {
 	addr            string // the address of a host's mesh port
 	token           trust.Token
-	store           credentials.Store
-	entry           credentials.Login // the login that is created or replaced
-	credentialsOnly bool              // write only the credentials to entry.Dir, and record no login
+	store           login.Store
+	entry           login.Login // the login that is created or replaced
+	credentialsOnly bool        // write only the credentials to entry.Dir, and record no login
 }
 
 func parseLoginAddr(host string) (string, error) {
@@ -135,7 +135,7 @@ func parseLoginAddr(host string) (string, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		addr = net.JoinHostPort(strings.Trim(addr, "[]"), defaultMeshPort)
 	}
-	if credentials.CheckAddr(addr) != nil {
+	if login.CheckAddr(addr) != nil {
 		return "", fmt.Errorf("host %.80q: want HOST or HOST:PORT", host)
 	}
 	return addr, nil
@@ -166,7 +166,7 @@ func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 		return err
 	}
 
-	if file := credentials.FirstCredentialFileIn(l.entry.Dir); file != "" && !credentials.DirHasCACertificate(l.entry.Dir, l.token.CAHash) {
+	if file := login.FirstCredentialFileIn(l.entry.Dir); file != "" && !login.DirHasCACertificate(l.entry.Dir, l.token.CAHash) {
 		return fmt.Errorf("%s holds %s of another mesh or program; choose another directory with --dir", l.entry.Dir, file)
 	}
 	return nil
@@ -241,7 +241,7 @@ func (l *loginCmd) exchangeToken(ctx context.Context) (res loginResult, err erro
 
 // changeAddress gives an existing login a new address, and updates its list of hosts from there.
 func (l *loginCmd) changeAddress(ctx context.Context) (res loginResult, err error) {
-	id, err := credentials.AgentEndpoint{Addr: l.addr, Files: l.entry.Files()}.Identity()
+	id, err := login.AgentEndpoint{Addr: l.addr, Files: l.entry.Files()}.Identity()
 	if err == nil {
 		res, err = l.fetchLoginDetails(ctx, id.ClientTLS(trust.ALPNH2), id.Credentials().Host)
 	}
@@ -276,7 +276,7 @@ func (l *loginCmd) saveLogin(res *loginResult) error {
 		return nil
 	}
 	res.Login = cmp.Or(l.entry.Name, l.store.UnusedLoginName(res.Mesh))
-	return credentials.Login{
+	return login.Login{
 		Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr,
 		Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir,
 	}.Save()

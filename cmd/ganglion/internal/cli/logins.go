@@ -6,13 +6,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/login"
 )
 
 // loginListEntry is one element of the JSON output of logins.
 type loginListEntry struct {
-	credentials.Login
+	login.Login
 	InUse  bool   `json:"in_use"`
 	Dir    string `json:"dir"`
 	Damage string `json:"damage,omitempty"`
@@ -32,9 +32,9 @@ commands use now. It asks no agent.`,
 	cmd.RunE = func(*cobra.Command, []string) error {
 		now, _ := c.agentTarget() // after an error, no login is marked as in use
 		lines := []loginListEntry{}
-		for _, l := range credentials.Open(c.getenv).List() {
+		for _, l := range login.Open(c.getenv).List() {
 			line := loginListEntry{Login: l, InUse: now.Login != nil && now.Login.Dir == l.Dir, Dir: l.Dir}
-			if line.Hosts = append([]credentials.Host{}, l.Hosts...); l.Damage != nil {
+			if line.Hosts = append([]login.Host{}, l.Hosts...); l.Damage != nil {
 				line.Damage = l.Damage.Error()
 			}
 			lines = append(lines, line)
@@ -81,7 +81,7 @@ func loginTable(lines []loginListEntry, wide bool) *table {
 
 // defaultAgentText returns a sentence that tells the user where requests go if --login is not given.
 func (c *cli) defaultAgentText() string {
-	switch t, err := credentials.Choose(c.getenv, "", "", credentials.HasLocalAgent()); {
+	switch t, err := login.Choose(c.getenv, "", "", login.HasLocalAgent()); {
 	case err != nil:
 		return "Commands fail now: " + err.Error() + "."
 	case t.Addr != "":
@@ -97,8 +97,8 @@ func useLoginCommand(c *cli) *cobra.Command {
 		Use: "use NAME", Short: "Choose the login for commands that name none; local is the agent of this machine",
 		Args: checkArgs(cobra.ExactArgs(1)), ValidArgsFunction: c.completeLogins,
 		RunE: func(_ *cobra.Command, args []string) error {
-			store := credentials.Open(c.getenv)
-			if _, err := store.Find(args[0]); err != nil && args[0] != credentials.Local {
+			store := login.Open(c.getenv)
+			if _, err := store.Find(args[0]); err != nil && args[0] != login.Local {
 				return usageError(err)
 			}
 			if err := store.SetDefault(args[0]); err != nil {
@@ -121,7 +121,7 @@ the token stays valid: ganglion token revoke ends it.`,
 
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		store := credentials.Open(c.getenv)
+		store := login.Open(c.getenv)
 		l, err := store.Find(args[0])
 		if err != nil {
 			return usageError(err)
@@ -142,8 +142,8 @@ the token stays valid: ganglion token revoke ends it.`,
 }
 
 func (c *cli) completeLogins(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
-	for _, l := range credentials.Open(c.getenv).List() {
-		if credentials.CheckName(l.Name) == nil { // offer only valid names, because shells evaluate completions
+	for _, l := range login.Open(c.getenv).List() {
+		if login.CheckName(l.Name) == nil { // offer only valid names, because shells evaluate completions
 			names = append(names, l.Name)
 		}
 	}
@@ -167,8 +167,8 @@ func addLoginFlag(c *cli, root *cobra.Command) {
 // default login. An explicit address or login still wins.
 func preferLocalAgent(c *cli, cmd *cobra.Command) *cobra.Command {
 	cmd.PreRun = func(*cobra.Command, []string) {
-		if c.login+c.getenv(credentials.AddrVar)+c.getenv(credentials.LoginVar) == "" {
-			c.login = credentials.Local
+		if c.login+c.getenv(login.AddrVar)+c.getenv(login.LoginVar) == "" {
+			c.login = login.Local
 		}
 	}
 	return cmd

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // maintenanceCmd plans, begins, follows and cancels a reboot or an upgrade of hosts.
@@ -176,7 +176,7 @@ func (m *maintenanceCmd) followProgress(ctx context.Context, id uint64) error {
 		fmt.Fprintln(m.cli.out, st)
 		return nil
 	}
-	return errors.New(textfile.OneLine(st.String() + "; " + health.MaintenanceAdvice(st)))
+	return errors.New(textfile.OneLine(st.String() + "; " + troubles.MaintenanceAdvice(st)))
 }
 
 func hostPhaseText(step topology.MaintenanceStep, phase topology.HostPhase) string {
@@ -202,7 +202,7 @@ func printMaintenance(c *cli, st topology.MaintenanceStatus) {
 	}
 	line := "The " + st.String()
 	if !st.Active() {
-		line += "; " + health.MaintenanceAdvice(st)
+		line += "; " + troubles.MaintenanceAdvice(st)
 	}
 	fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, textfile.OneLine(line)))
 }

@@ -19,10 +19,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/image"
-	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // manualPages are the pages whose console blocks TestManualShowsRealOutput types.

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // runProject moves those copies of a project that have data. The leader checks all moves before it begins any.
@@ -111,7 +111,7 @@ func describeCopyLeftBehind(st topology.AppStatus, d topology.CopyData, targetHo
 	if st.Peers {
 		why = "copies with peers do not move with their project"
 	}
-	remedies := health.RemediesOf(st, d)
+	remedies := troubles.RemediesOf(st, d)
 	remedies.Host = cmp.Or(remedies.Host, targetHost)
 	return fmt.Sprintf("%s stays down: its data is on host %s, and %s; bring that host back%s", d.Copy, d.Host, why, remedies)
 }

@@ -23,9 +23,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/internal/front/engine"
-	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/load/docker"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // standIn is a script that answers as docker does, from the files in its directory. It has the
@@ -368,7 +368,7 @@ func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
 
 	movingShop(t, func(e standIn) {
 		e.env["DOCKER_HOST"] = "unix://" + socket
-		if !engine.DockerAwaitsSocketActivation(func(key string) (string, bool) { return e.env[key], true }) {
+		if !docker.DockerAwaitsSocketActivation(func(key string) (string, bool) { return e.env[key], true }) {
 			e.t.Skip("needs a Linux on which no dockerd runs")
 		}
 		e.expect(exitFailed, "plan --copy-data", "docker is stopped, and a question would start it")

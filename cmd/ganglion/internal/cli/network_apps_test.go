@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
 // networked declares three copies of the image shop.

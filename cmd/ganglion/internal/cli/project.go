@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // This file implements the commands that act on all apps of a project.
@@ -164,10 +164,10 @@ func deleteAppsOfProject(ctx context.Context, c *cli, project string, apps []str
 }
 
 // printPublishedPorts prints the addresses at which the published ports of apps answer.
-func printPublishedPorts(c *cli, list []topology.AppStatus, v health.Verdict) {
+func printPublishedPorts(c *cli, list []topology.AppStatus, v troubles.Verdict) {
 	for _, st := range list {
 		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool {
-			return cp.Ready && !slices.ContainsFunc(v.TroublesOfHost(cp.Host), func(t health.Trouble) bool { return t.App == st.App })
+			return cp.Ready && !slices.ContainsFunc(v.TroublesOfHost(cp.Host), func(t troubles.Trouble) bool { return t.App == st.App })
 		})
 		if st.Service == nil || i < 0 {
 			continue
@@ -193,7 +193,7 @@ func explainProjectStatus(ctx context.Context, c *cli, project string, f *output
 	var steady []string
 	verdict, _ := c.assessHealth(ctx, all)
 	for _, st := range appsInProject(all, project) {
-		if st.State == topology.AppSteady && verdict.WorstSeverityOfApp(st) == health.Well {
+		if st.State == topology.AppSteady && verdict.WorstSeverityOfApp(st) == troubles.Well {
 			steady = append(steady, st.App)
 			continue
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 )
 
 // exportAndExecScript is a shell script that exports its arguments up to "--" as variables, and runs the rest as a

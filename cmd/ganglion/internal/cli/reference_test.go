@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/docstest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/docstest"
 )
 
 func TestReferencePageMatchesTheCode(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/lending"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // rollbackCmd holds the flags of one run of ganglion rollback.
@@ -257,7 +257,7 @@ func (c *rollbackCmd) checkProjectIsUp(ctx context.Context, project string) erro
 	list, err := c.cli.mesh().Apps(ctx)
 	var down []string
 	for _, st := range list {
-		if st.Set == project && st.Ready == 0 && st.Want > 0 && st.State != topology.AppStopped && st.State != topology.AppSteady && !health.IsJob(st) {
+		if st.Set == project && st.Ready == 0 && st.Want > 0 && st.State != topology.AppStopped && st.State != topology.AppSteady && !troubles.IsJob(st) {
 			down = append(down, st.App)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // scratchCopy is the only copy of an app that runs an image.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 )
 
 // ssh returns the pool of ssh connections of this command. A connection is opened only at its first use.

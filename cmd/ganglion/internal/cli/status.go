@@ -14,10 +14,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // statusCmd holds the flags of one run of ganglion status.
@@ -41,7 +41,7 @@ func statusCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
 	cmd.Flags().StringVar(&v.level, "check", "", "print only troubles, and exit with 1 if one has this level or a worse one: critical or warning")
-	cmd.Flags().Lookup("check").NoOptDefVal = string(health.Critical)
+	cmd.Flags().Lookup("check").NoOptDefVal = string(troubles.Critical)
 	v.format = formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -98,8 +98,8 @@ func (c *cli) readStatus(ctx context.Context, staleReader *client.Stale, app str
 // appWithHealth is one app in the JSON output of status: its status, health level and troubles.
 type appWithHealth struct {
 	topology.AppStatus
-	Level    health.Level     `json:"level"`
-	Troubles []health.Trouble `json:"troubles,omitempty"`
+	Level    troubles.Level     `json:"level"`
+	Troubles []troubles.Trouble `json:"troubles,omitempty"`
 }
 
 // isFromLeader reports whether the leader gave this status.
@@ -109,9 +109,9 @@ func (c *statusCmd) isFromLeader(list []topology.AppStatus) bool {
 
 // assessHealth diagnoses the troubles of the listed apps. Without a leader it has no information about hosts, and relies on
 // the apps' own status alone.
-func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
+func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (troubles.Verdict, api.Mesh) {
 	if !c.isFromLeader(list) {
-		return health.Diagnose(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
+		return troubles.Diagnose(troubles.Input{Apps: list, Fault: &troubles.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
 	if c.app+c.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
 		all, _ := c.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
@@ -161,24 +161,24 @@ func (c *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) 
 		return nil
 	}
 
-	troubles := verdict.Troubles
+	found := verdict.Troubles
 	if c.app == "" {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if st, _ := c.cli.mesh().Maintenance(ctx); st.IsActiveOrFailed() { // on error, print the status without the note on a reboot or upgrade
 			printMaintenance(c.cli, st)
-			troubles = slices.DeleteFunc(troubles, func(t health.Trouble) bool { return t.Kind == health.MaintenanceStopped })
+			found = slices.DeleteFunc(found, func(t troubles.Trouble) bool { return t.Kind == troubles.MaintenanceStopped })
 		}
 		printWebhookStatus(c.cli, meshInfo)
 	}
 
 	if c.app+c.project != "" {
-		troubles = verdict.TroublesOfApps(list)
+		found = verdict.TroublesOfApps(list)
 		for _, host := range hostsOfCopies(list) {
-			troubles = append(troubles, slices.DeleteFunc(verdict.TroublesOfHost(host), func(t health.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
+			found = append(found, slices.DeleteFunc(verdict.TroublesOfHost(host), func(t troubles.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
 		}
 	}
-	c.cli.printTroubles(c.cli.errs, c.cli.errIsTerminal, troubles, health.Warning)
+	c.cli.printTroubles(c.cli.errs, c.cli.errIsTerminal, found, troubles.Warning)
 	return nil
 }
 
@@ -208,7 +208,7 @@ func withEmptyLists(st topology.AppStatus) topology.AppStatus {
 	return st
 }
 
-func (c *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict) {
+func (c *statusCmd) printApps(list []topology.AppStatus, verdicts troubles.Verdict) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
 
 	grouped := c.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
@@ -282,7 +282,7 @@ func frozenAppsNote(list []topology.AppStatus) string {
 	return "Frozen: no automatic action is taken on " + strings.Join(apps, ", ") + "; ganglion thaw ends it (see ganglion mesh)."
 }
 
-func (c *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
+func (c *statusCmd) printApp(st topology.AppStatus, verdict troubles.Verdict) {
 	paint := c.cli.stateColourer(c.cli.outIsTerminal)
 	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready",
 		c.cli.colour(c.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
@@ -305,7 +305,7 @@ func (c *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
 	}
 	printRoutes(c.cli.out, st)
 	if st.Live != nil {
-		fmt.Fprintln(c.cli.out, textfile.OneLine(health.DescribeLastProgramChange(st.Live)))
+		fmt.Fprintln(c.cli.out, textfile.OneLine(troubles.DescribeLastProgramChange(st.Live)))
 		printBlockedChanges(c.cli, st.Live.Holds)
 	}
 	if st.Group != nil {
@@ -439,7 +439,7 @@ func (c *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, 
 	case len(updated) > 0 && c.app != "":
 		return c.printStatus(ctx, updated)
 	default:
-		verdicts := health.Diagnose(health.Input{Apps: list}, time.Now())
+		verdicts := troubles.Diagnose(troubles.Input{Apps: list}, time.Now())
 		for _, st := range updated {
 			fmt.Fprintln(c.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s",
 				st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))

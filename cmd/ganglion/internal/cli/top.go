@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/dashboard/top"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/top"
 )
 
 func topCommand(c *cli) *cobra.Command {

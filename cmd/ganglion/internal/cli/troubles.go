@@ -11,33 +11,33 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // assessHealth finds the troubles of the given apps, of the hosts and of the mesh. It leaves out the hosts or the mesh if
 // the leader does not return them in time.
-func (c *cli) assessHealth(ctx context.Context, apps []topology.AppStatus) (health.Verdict, api.Mesh) {
+func (c *cli) assessHealth(ctx context.Context, apps []topology.AppStatus) (troubles.Verdict, api.Mesh) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	in := health.Input{Apps: apps}
+	in := troubles.Input{Apps: apps}
 	in.Mesh, _ = c.mesh().Mesh(ctx)
 	in.Hosts, _ = c.mesh().Hosts(ctx)
-	return health.Diagnose(in, time.Now()), in.Mesh
+	return troubles.Diagnose(in, time.Now()), in.Mesh
 }
 
 // printTroubles prints the troubles that have at least the given level, each with its effects below it. Effects do not repeat a
 // command.
-func (c *cli) printTroubles(w io.Writer, terminal bool, troubles []health.Trouble, minLevel health.Level) {
+func (c *cli) printTroubles(w io.Writer, terminal bool, found []troubles.Trouble, minLevel troubles.Level) {
 	columns := 0
 	if terminal {
 		columns = c.terminalWidth()
 	}
-	show := func(indent string, t health.Trouble) {
-		fmt.Fprintln(w, c.colour(terminal && t.Level == health.Critical, red, formatTrouble(t, indent, columns)))
+	show := func(indent string, t troubles.Trouble) {
+		fmt.Fprintln(w, c.colour(terminal && t.Level == troubles.Critical, red, formatTrouble(t, indent, columns)))
 	}
 
-	for _, t := range troubles {
+	for _, t := range found {
 		if !t.Level.AtLeast(minLevel) {
 			continue
 		}
@@ -56,7 +56,7 @@ func (c *cli) printTroubles(w io.Writer, terminal bool, troubles []health.Troubl
 
 // formatTrouble returns a trouble as one line. If that is wider than a terminal, it wraps the text, and puts the command on a
 // line of its own, so that it can be copied. columns is 0 without a terminal.
-func formatTrouble(t health.Trouble, indent string, columns int) string {
+func formatTrouble(t troubles.Trouble, indent string, columns int) string {
 	text := strings.ToUpper(string(t.Level)) + ": " + t.Text
 	if t.Cause != "" {
 		text += " Cause: " + t.Cause
@@ -78,9 +78,9 @@ func formatTrouble(t health.Trouble, indent string, columns int) string {
 // checkTroubles carries out status --check: it prints the troubles of the selected apps or of the mesh, and fails if one
 // has at least the requested level.
 func (c *statusCmd) checkTroubles(ctx context.Context) error {
-	level := health.Level(c.level)
+	level := troubles.Level(c.level)
 	switch {
-	case level != health.Critical && level != health.Warning:
+	case level != troubles.Critical && level != troubles.Warning:
 		return usagef("status --check=%s: want critical or warning", c.level)
 	case c.follow || c.local:
 		return usagef("status --check: it takes neither --follow nor --local")
@@ -109,7 +109,7 @@ func (c *statusCmd) checkTroubles(ctx context.Context) error {
 	} else {
 		c.cli.printTroubles(c.cli.out, c.cli.outIsTerminal, list, level)
 	}
-	if err == nil && health.Worst(list).AtLeast(level) {
+	if err == nil && troubles.Worst(list).AtLeast(level) {
 		return &exitError{code: exitFailed}
 	}
 	return err

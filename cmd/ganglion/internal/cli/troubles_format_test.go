@@ -4,19 +4,19 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 func TestHealthProblemsFitTheTerminalAndNameEachCommandOnce(t *testing.T) {
 	const command = "ganglion move db/0 h2 --from-mirror"
-	effect := health.Trouble{Level: health.Critical, Text: "App db is down.", Why: strings.Repeat("It waits. ", 20), Advice: "Run:", Command: command}
+	effect := troubles.Trouble{Level: troubles.Critical, Text: "App db is down.", Why: strings.Repeat("It waits. ", 20), Advice: "Run:", Command: command}
 	lost := effect
-	lost.Text, lost.Effects = "Host h1 is lost.", []health.Trouble{effect, effect}
+	lost.Text, lost.Effects = "Host h1 is lost.", []troubles.Trouble{effect, effect}
 
 	for terminal, widest := range map[bool]int{true: 80, false: 300} {
 		var out strings.Builder
 		c := &cli{columns: func() int { return 80 }, env: func(name string) (string, bool) { return "1", name == "NO_COLOR" }}
-		c.printTroubles(&out, terminal, []health.Trouble{lost}, health.Warning)
+		c.printTroubles(&out, terminal, []troubles.Trouble{lost}, troubles.Warning)
 
 		lines := strings.Split(strings.TrimSuffix(out.String(), "\n"), "\n")
 		if strings.Count(out.String(), command) != 1 || !terminal && len(lines) != 3 {

@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/health"
-	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/troublestest"
 )
 
-// Package healthtest also feeds the tests of the page, top, notify and the metrics.
+// Package troublestest also feeds the tests of the page, top, notify and the metrics.
 func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
-	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
+	troublestest.Each(t, time.Now(), func(t *testing.T, in troubles.Input, want troubles.Trouble) {
 		f := newFakeAgent(t)
 		switch {
-		case want.Kind == health.AgentSilent:
+		case want.Kind == troubles.AgentSilent:
 			f.answer("GET /v1/status", hangUp{})
 		case in.Fault != nil:
 			f.answer("GET /v1/status", api.Errorf(api.CodeNoLeader, "no leader"))
@@ -34,7 +34,7 @@ func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 			}
 			return got.code
 		}
-		if want.Kind == health.AgentSilent {
+		if want.Kind == troubles.AgentSilent {
 			if got := f.run("status", "--check"); got.code == 0 {
 				t.Errorf("%+v", got)
 			}
@@ -43,7 +43,7 @@ func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 		if len(in.Past.Boots)+len(in.Past.Restarts) > 0 { // TestWhy… have them, with their events
 			return
 		}
-		if code := shows("status", "--check", "-o", "json"); (code == 1) != (want.Level == health.Critical) {
+		if code := shows("status", "--check", "-o", "json"); (code == 1) != (want.Level == troubles.Critical) {
 			t.Errorf("status --check exits with %d", code)
 		}
 		if in.Fault != nil {
@@ -51,19 +51,19 @@ func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 		}
 		if want.App != "" {
 			shows("status", "-o", "json")
-			if want.Kind != health.NeedsStopped { // why has only its reason
+			if want.Kind != troubles.NeedsStopped { // why has only its reason
 				shows("why", want.App)
 			}
 		} else if len(want.Hosts) > 0 {
 			shows("why", want.Hosts[0])
 		}
-		if !want.Level.AtLeast(health.Warning) {
+		if !want.Level.AtLeast(troubles.Warning) {
 			return
 		}
 		if shows("status") != 0 || shows("status", "--check=warning") != 1 {
 			t.Error("wrong exit code")
 		}
-		if want.App != "" || want.Kind == health.NoIngress || want.Kind == health.AddressUnheld {
+		if want.App != "" || want.Kind == troubles.NoIngress || want.Kind == troubles.AddressUnheld {
 			shows("status", "web", "--check=warning")
 			var out bytes.Buffer
 			apply := applyCmd{

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/dashboard/webui"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/webui"
 )
 
 // uiCmd holds the flags of one run of ganglion ui.

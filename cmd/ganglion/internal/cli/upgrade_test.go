@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
-	"github.com/ganglion-mesh/ganglion/workload/syspackage/syspackagetest"
+	"github.com/ganglion-mesh/ganglion/internal/packages/syspackage/syspackagetest"
 )
 
 // The hosts of this test install nothing: integration/install has real ones.

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/front/load"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 // withVarFlags adds --var and --var-file to a command that reads PATH.

@@ -18,9 +18,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
-	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
+	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
 )
 
 // Mesh is a mesh on this machine: every host is an agent in its own

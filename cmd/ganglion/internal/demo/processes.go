@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/forward"
-	"github.com/ganglion-mesh/ganglion/workload/output"
-	driver "github.com/ganglion-mesh/ganglion/workload/process"
-	"github.com/ganglion-mesh/ganglion/workload/program"
+	"github.com/ganglion-mesh/ganglion/internal/network/forward"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
+	driver "github.com/ganglion-mesh/ganglion/internal/workload/process"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // endTimeout is how long a process may take to end after a signal. It is long enough for a very busy machine.

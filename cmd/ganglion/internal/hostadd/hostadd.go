@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 )
 
 // Config describes one run of ganglion add.
@@ -33,7 +33,7 @@ type Config struct {
 
 	// Joined is called once with the added hosts that operators can connect to (all but workers), even if adding a later
 	// machine has failed. It is not called if there are none. admin is a client with the rights of root.
-	Joined func(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error
+	Joined func(ctx context.Context, admin *client.Client, hosts []login.SSHHost) error
 
 	// Progress replaces the progress line, and may be called from any goroutine. Done and Warn each print a line.
 	Progress, Done, Warn func(text string)

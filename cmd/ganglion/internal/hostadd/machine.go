@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 )
 
 var (

@@ -13,11 +13,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
-	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 const (
@@ -105,15 +105,15 @@ func (a *adder) reportJoined(ctx context.Context, done []plan.Step) error {
 		return nil
 	}
 	listed, err := a.admin.Hosts(ctx)
-	var hosts []credentials.SSHHost
+	var hosts []login.SSHHost
 	for _, s := range done {
 		i := slices.IndexFunc(listed, func(h api.Host) bool { return h.Name == s.Name && !h.Worker })
 		if i < 0 {
 			continue
 		}
-		h := credentials.SSHHost{Name: s.Name, Destination: s.Destination}
+		h := login.SSHHost{Name: s.Name, Destination: s.Destination}
 		_, port, _ := net.SplitHostPort(listed[i].MeshAddr) // the address is empty until gossip knows the host
-		if addr := net.JoinHostPort(sshroot.Hostname(ctx, s.Destination), cmp.Or(port, "7947")); credentials.CheckAddr(addr) == nil {
+		if addr := net.JoinHostPort(sshroot.Hostname(ctx, s.Destination), cmp.Or(port, "7947")); login.CheckAddr(addr) == nil {
 			h.Addr = addr
 		}
 		hosts = append(hosts, h)

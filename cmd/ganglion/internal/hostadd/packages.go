@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/workload/syspackage"
+	"github.com/ganglion-mesh/ganglion/internal/packages/syspackage"
 )
 
 // findPackages reads the named deb and rpm files. If none are named, it reads those in dist/ of the working directory, and

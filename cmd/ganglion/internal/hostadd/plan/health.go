@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // probeTime is how long hosts need to detect that a port is closed, or open again; see package reach.
@@ -64,11 +64,11 @@ func (c *HostHealthChecker) Check(hosts []api.Host, now time.Time) (result HostH
 	for _, h := range hosts {
 		for _, n := range h.Notes {
 			switch line, added := h.Name+": "+strings.TrimPrefix(n.Text, h.Name+" "), slices.Contains(c.Names, h.Name); {
-			case added && n.Kind == health.HostNetwork:
+			case added && n.Kind == troubles.HostNetwork:
 				result.Faults = append(result.Faults, line)
-			case added && n.Kind == health.HostSilent:
+			case added && n.Kind == troubles.HostSilent:
 				result.Waits = line
-			case added, n.Kind == health.HostNetwork: // an existing host's firewall may block a new one
+			case added, n.Kind == troubles.HostNetwork: // an existing host's firewall may block a new one
 				result.Warnings = append(result.Warnings, line)
 			}
 		}

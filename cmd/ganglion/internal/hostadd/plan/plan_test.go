@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 func TestHostAddPlansOrRefusesEachMachineByItsState(t *testing.T) {
@@ -94,10 +94,10 @@ func TestAddingHostsWaitsUntilTheyAreHealthy(t *testing.T) {
 	look("{the mesh chooses its voters [] []}")
 	hosts[1].Role, hosts[2].Role = "voter", "voter"
 	look("{the hosts try each other's ports [] []}")
-	hosts[2].Notes = []api.Note{{Kind: health.HostNetwork, Text: "closed"}}
+	hosts[2].Notes = []api.Note{{Kind: troubles.HostNetwork, Text: "closed"}}
 	look("{c: closed [] []}")
 	look("{ [c: closed] []}")
-	hosts[2].Notes = []api.Note{{Kind: health.HostDiskLow, Text: "low"}}
+	hosts[2].Notes = []api.Note{{Kind: troubles.HostDiskLow, Text: "low"}}
 	look("{ [] [c: low]}")
 	hosts[1].Settings = &api.HostSettings{Waits: "frozen"}
 	look("{b has yet to take its host blocks: frozen [] [c: low]}")

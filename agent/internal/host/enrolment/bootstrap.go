@@ -1,0 +1,68 @@
+package enrolment
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+)
+
+// NewMesh creates the CA and gossip key of a new mesh, and the identity of its first host. It also returns the
+// commands that the first Raft server must commit.
+func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []topology.Command, error) {
+	meshID := mesh.NewID()
+	authority, err := trust.NewAuthority(meshID, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	gossipKey := make([]byte, topology.GossipKeyBytes)
+	rand.Read(gossipKey) //nolint:errcheck // never fails
+
+	key, err := NewHostKeyAndCSR(host)
+	if err != nil {
+		return nil, nil, err
+	}
+	hostID, err := mesh.CSRID(key.CSR)
+	if err != nil {
+		return nil, nil, err
+	}
+	cert, err := authority.SignHost(key.CSR, host, time.Now(), certLifetime)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	id, err := trust.NewIdentity(trust.Credentials{
+		MeshID: meshID, MeshName: name, Host: host, HostID: hostID, Role: trust.RoleAgent,
+		CertPEM: cert, KeyPEM: key.Key, CAPEM: authority.CertPEM, GossipKey: gossipKey,
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+
+	return id, []topology.Command{
+		{Found: &topology.InitializeMesh{MeshID: meshID, Name: name, CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: gossipKey}},
+		{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}}, // a new mesh has no voter of an earlier release
+		{EnrolHost: &topology.EnrolHost{Name: host, ID: hostID}},
+	}, nil
+}
+
+// CheckBootstrapCommands checks the founding commands against the identity: a wrong key would be
+// committed permanently.
+func CheckBootstrapCommands(id *trust.Identity, cmds []topology.Command) error {
+	if len(cmds) == 0 {
+		return nil
+	}
+	c, f := id.Credentials(), cmds[0].Found
+	if f == nil || f.MeshID != c.MeshID || f.Name != c.MeshName || string(f.CACert) != string(c.CAPEM) || string(f.GossipKey) != string(c.GossipKey) {
+		return fmt.Errorf("check commands that found the mesh: %w: they are not of mesh %s", durable.ErrDamaged, c.MeshID)
+	}
+	if _, err := tls.X509KeyPair(f.CACert, f.CAKey); err != nil {
+		return fmt.Errorf("check commands that found the mesh: %w: %w", durable.ErrDamaged, err)
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package leader
+
+import (
+	"bytes"
+	"encoding/base64"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+)
+
+func ownNetworkWorld(t *testing.T) *statetest.World {
+	w := statetest.NewWorld(t)
+	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	w.Enrol("h1", "h2", "h3")
+	w.Put(statetest.NewApp("web", 1, func(a *intent.App) { a.Run.Network = intent.NetworkOwn }))
+	return w
+}
+
+func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
+	w := ownNetworkWorld(t)
+	with, without := api.LinkReport{Kernel: true, WireGuard: true}, api.LinkReport{Kernel: true}
+	for _, c := range []struct {
+		links    map[string]api.LinkReport
+		complete bool
+		want     string
+	}{
+		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": {}}, true, topology.LinkWireGuard},
+		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": without}, true, topology.LinkVXLAN},
+		{map[string]api.LinkReport{"h1": with, "h2": with}, false, ""},
+		{map[string]api.LinkReport{"h1": without, "removed": with}, true, ""},
+	} {
+		got := ""
+		if change := networkChange(w.State, c.links, c.complete); change != nil {
+			got = change.First
+		}
+		if got != c.want {
+			t.Errorf("%+v: the link is %q", c, got)
+		}
+	}
+}
+
+func TestNoHostGetsTheTunnelKeyOfAnother(t *testing.T) {
+	w := ownNetworkWorld(t)
+	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
+	w.Must(topology.Command{SetNetwork: networkChange(w.State, map[string]api.LinkReport{"h2": {Key: key}}, true)})
+	if h, _ := w.State.Host("h2"); h.LinkKey != key {
+		t.Errorf("h2 has the key %q", h.LinkKey)
+	}
+	if c := networkChange(w.State, map[string]api.LinkReport{"h1": {Key: key}, "h2": {Key: key}, "h3": {Key: "no key"}}, true); c != nil {
+		t.Errorf("got %+v", c)
+	}
+}
+
+func TestSchedulingWaitsBrieflyForTunnelSetup(t *testing.T) {
+	w, reports, begun := ownNetworkWorld(t), newHostReports(paceOf(3)), time.Now()
+	for _, h := range w.State.Hosts() {
+		link := api.LinkReport{Kernel: true, WireGuard: true}
+		if h.Name == "h3" {
+			link = api.LinkReport{Idle: true}
+		}
+		reports.store(api.Report{Host: h.Name, HostID: h.ID, Services: &api.ServicesReport{Link: link}}, begun)
+	}
+	var k tunnelManager
+	for _, after := range []time.Duration{0, tunnelSetupTimeout - 1, tunnelSetupTimeout, time.Hour} {
+		obs := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{"h3": {Alive: true}}}
+		c := k.step(w.State, &obs, reports, begun.Add(after))
+		if over := after >= tunnelSetupTimeout; obs.Settled != over || (c != nil) != over {
+			t.Errorf("after %v: settled %t, change %+v", after, obs.Settled, c)
+		}
+	}
+}

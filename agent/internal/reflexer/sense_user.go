@@ -1,0 +1,165 @@
+package reflexer
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+)
+
+// senseOutputLimit is how many bytes are kept of a sense's command: from the start of its output, and from the end of its stderr.
+const senseOutputLimit = 4 << 10
+
+// userDefinedSenses runs the senses that users declare in "sense" blocks. Such a sense runs a command, watches files or
+// subscribes to events.
+type userDefinedSenses struct {
+	self     *mesh.Self
+	consents consents
+	host     hostAccess
+	log      *slog.Logger
+
+	runner         *senses.UserSenses
+	listener       *events.Listener
+	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
+
+	mu          sync.Mutex
+	eventSenses map[string]*senses.Events // the senses that subscribe to events, by name
+
+}
+
+// loadedSense pairs a user-defined sense with the declaration that it was built from.
+type loadedSense struct {
+	text   string                   // the declaration, as JSON
+	byRule bool                     // a rule with local_repair reads it
+	sense  senses.SingleTargetSense // nil: this host cannot run it
+}
+
+// load replaces the user-defined senses with those in the assignments. Only Runtime.Run calls it.
+func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
+	next := map[string]loadedSense{}
+	var list []senses.SingleTargetSense
+	same := len(u.declaredSenses) == len(assignments.Senses)
+
+	for _, spec := range assignments.Senses {
+		text, _ := json.Marshal(spec) // cannot fail, because spec was decoded from JSON
+		one, known := u.declaredSenses[spec.Name]
+		byRule := len(spec.Command) > 0 && isReadByRepair(assignments, spec.Name)
+		if !known || one.text != string(text) || one.byRule != byRule {
+			same = false
+			one = loadedSense{text: string(text), byRule: byRule}
+			var err error
+			if one.sense, err = u.newSense(spec, u.consents.checkAnyCommand(byRule)); err != nil {
+				u.log.Warn("a sense is off on this host: its variables are unknown", "sense", spec.Name, "error", err)
+				one.sense = nil
+			}
+		}
+		next[spec.Name] = one
+		if one.sense != nil {
+			list = append(list, one.sense)
+		}
+	}
+
+	u.declaredSenses = next
+	u.pruneEventSenses(next)
+	if !same {
+		u.runner.Set(list)
+	}
+}
+
+// newSense builds a file, event or command sense from a user's declaration. If refusal is not nil, a command is not run,
+// and the sense reports the refusal as its error.
+func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.SingleTargetSense, error) {
+	now := func() reflexes.Uptime { return u.self.Uptime() }
+	if len(s.Files) > 0 {
+		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Tree: s.Tree, Root: u.host.root, Now: now, Logger: u.log})
+		if err != nil {
+			return nil, err
+		}
+		return f, nil
+	}
+	if len(s.Events) > 0 {
+		return u.newEventSense(s)
+	}
+
+	c, err := senses.NewCommand(senses.CommandConfig{
+		Target: s.Name, Interval: s.Every.Std(), Now: now,
+		Execute: func(ctx context.Context) senses.CommandResult {
+			if refusal != nil {
+				return senses.CommandResult{Cause: refusal.Error()}
+			}
+			return u.runCommand(ctx, s)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// runCommand runs the command of a sense once.
+func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) senses.CommandResult {
+	r := u.host.runCommand(ctx, "sense "+s.Name, hook.Command{
+		Argv: s.Argv(), User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true, Quiet: true,
+		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
+	})
+	return senses.CommandResult{Started: r.Started, Exited: r.Exited, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
+}
+
+// newEventSense builds a sense that subscribes to events on NATS.
+func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
+	filters := make([]events.Filter, len(s.Events))
+	for i, p := range s.Events {
+		var err error
+		if filters[i], err = events.CompileFilter(p); err != nil {
+			return nil, err // the pattern may name events that only a later release knows
+		}
+	}
+
+	sense, err := senses.NewEvents(senses.EventsConfig{
+		Target: s.Name, Now: func() reflexes.Uptime { return u.self.Uptime() },
+		Listen: func(ctx context.Context, ready func(), heard func(senses.Message)) error {
+			return u.listener.Listen(ctx, filters, ready, func(h events.Heard) {
+				heard(senses.Message{ID: h.Event.ID, Subject: h.Subject, Chain: h.Event.Chain, Age: h.Age})
+			})
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.eventSenses[s.Name] = sense
+	return sense, nil
+}
+
+// pruneEventSenses forgets the event senses whose declaration has been removed or replaced.
+func (u *userDefinedSenses) pruneEventSenses(declared map[string]loadedSense) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for name, s := range u.eventSenses {
+		if declared[name].sense != senses.SingleTargetSense(s) {
+			delete(u.eventSenses, name)
+		}
+	}
+}
+
+// lastEventID returns the ID of the last event that the named event sense received at or before the given time. A time of 0
+// means now.
+func (u *userDefinedSenses) lastEventID(name string, at reflexes.Uptime) string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if s := u.eventSenses[name]; s != nil {
+		return s.LastEventIDAsOf(at)
+	}
+	return ""
+}

@@ -1,0 +1,350 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+)
+
+// eventsAPI serves events from the recorders of this host and of the other hosts.
+type eventsAPI struct {
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	recorder    *events.Recorder
+	stream      *events.Stream // nil if nats_stream is off
+	log         *slog.Logger
+}
+
+// eventQuery holds the parameters of a request for events.
+type eventQuery struct {
+	since   time.Time // zero means from now on if follow is set, and otherwise from the beginning
+	filter  events.Filter
+	follow  bool
+	after   uint64 // sequence number of the last event that a reconnecting client has received
+	resumes bool
+}
+
+func parseEventQuery(q url.Values) (eventQuery, error) {
+	var out eventQuery
+	var err error
+	pattern := q.Get("filter")
+	if pattern == "" {
+		pattern = ">"
+	}
+	if out.filter, err = events.CompileFilter(pattern); err != nil {
+		return out, api.Errorf(api.CodeInvalid, "%v", err)
+	}
+
+	out.follow = q.Get("follow") == "true"
+	if s := q.Get("since"); s != "" {
+		d, err := intent.ParseDuration(s)
+		if err != nil || d < 0 {
+			return out, api.Errorf(api.CodeInvalid, "since %q: want a duration such as 10m or 24h", clip.Text(s))
+		}
+		out.since = time.Now().Add(-d)
+	}
+	if s := q.Get("after"); s != "" {
+		out.resumes = true
+		if out.after, err = strconv.ParseUint(s, 10, 64); err != nil {
+			return out, api.Errorf(api.CodeInvalid, "after %q: want a number", clip.Text(s))
+		}
+	}
+	return out, nil
+}
+
+// getLocalEvents streams the events that this host records. HeaderSeq gives the starting position, so that a client can
+// resume even if the connection breaks before any event has arrived.
+func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
+	q, err := parseEventQuery(r.URL.Query())
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+
+	from := a.recorder.Last() + 1
+	switch {
+	case q.resumes:
+		// Never start beyond the end: a recorder that lost its last events reuses their sequence numbers.
+		from = min(q.after+1, from)
+	case !q.since.IsZero() || !q.follow:
+		if from, err = a.recorder.Since(q.since); err != nil {
+			api.WriteError(w, err)
+			return
+		}
+	}
+
+	w.Header().Set(api.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
+	out, rights := newLineWriter(w), rightsOf(r)
+	yield := func(e events.Event) bool {
+		return !q.filter.Match(e) || !maySeeEvent(rights, e) || out.putJSON(e)
+	}
+	if q.follow {
+		err = a.recorder.Follow(r.Context(), from, yield)
+	} else {
+		err = a.recorder.Read(from, yield)
+	}
+	if err != nil && r.Context().Err() == nil {
+		a.log.Warn("stream events", "error", err)
+	}
+}
+
+// getEvents streams the events of the whole mesh from the recorders of all reachable hosts, so it needs neither a leader
+// nor NATS. Without follow, the events are merged by time, and each host's keep their order. The JetStream stream, if
+// there is one, adds the events of unreachable hosts.
+func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
+	q, err := parseEventQuery(r.URL.Query())
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	if q.follow {
+		a.followEvents(r, q, newLineWriter(w))
+		return
+	}
+
+	for _, host := range a.awaitGossipMembers(r.Context()) {
+		w.Header().Add(api.HeaderMissing, host)
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	defer cancel()
+
+	var sources []*eventSource
+	for _, m := range a.pool.Members() {
+		if m.Status == gossip.StatusLeft {
+			continue
+		}
+		src := newEventSource(m.Name)
+		src.member = m
+		sources = append(sources, src)
+		reading.Go(func() { src.read(ctx, a.connections.ClientForMember(m), r.URL.Query()) })
+	}
+	answers := map[string]bool{}
+	for _, src := range sources {
+		if answers[src.host] = <-src.open; !answers[src.host] {
+			w.Header().Add(api.HeaderMissing, src.host)
+		}
+	}
+
+	if a.shouldReadStream(w.Header().Get(api.HeaderMissing) != "") {
+		src := newEventSource("")
+		sources = append(sources, src)
+		reading.Go(func() { src.readStream(ctx, a, q, answers) })
+	}
+
+	out, rights := newLineWriter(w), rightsOf(r)
+	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(rights, e) || out.putJSON(e) }) {
+		for _, src := range sources {
+			if src.broken {
+				w.Header().Add(http.TrailerPrefix+api.HeaderMissing, src.host)
+			}
+		}
+	}
+}
+
+// gossipJoinTimeout is how long a request for past events waits for a newly started agent to find the other hosts again.
+const gossipJoinTimeout = 5 * time.Second
+
+// awaitGossipMembers waits up to gossipJoinTimeout for gossip to find the other hosts, and returns the addresses of
+// those still missing.
+func (a *eventsAPI) awaitGossipMembers(ctx context.Context) []string {
+	late := time.After(gossipJoinTimeout)
+	for {
+		changed := a.pool.Changed()
+		missing := a.pool.PendingJoinAddrs()
+		if len(missing) == 0 && len(a.pool.Members()) > 0 {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-late:
+			return missing
+		case <-ctx.Done():
+			return missing
+		}
+	}
+}
+
+// sourceOpenTimeout is how long a host may take to begin sending its past events.
+const sourceOpenTimeout = 15 * time.Second
+
+// eventSource delivers the past events of one host for merging. It buffers few events, so the client sets the pace.
+type eventSource struct {
+	host   string
+	member gossip.Member
+	open   chan bool // gets one value: true if the host has begun to answer, false if it failed
+	events chan events.Event
+	broken bool // the stream was cut short; valid only once the channel above is closed
+}
+
+func newEventSource(host string) *eventSource {
+	return &eventSource{host: host, open: make(chan bool, 1), events: make(chan events.Event, 16)}
+}
+
+// read streams a host's stored events into src.events, and closes that channel when they end or ctx is cancelled.
+func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Values) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	late := time.AfterFunc(sourceOpenTimeout, cancel)
+	opened := false
+	err := client.StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
+		if !opened {
+			opened = late.Stop()
+			src.open <- opened
+		}
+	}, func(line []byte) bool {
+		e, err := events.Parse(line)
+		if err != nil || !memberMaySendEvent(src.member, e) {
+			return true
+		}
+		select {
+		case src.events <- e:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	})
+
+	if src.broken = opened && err != nil; !opened {
+		select {
+		case src.open <- false:
+		default: // the header callback above ran after the timeout, and has already reported the failure
+		}
+	}
+	close(src.events)
+}
+
+// mergeEvents passes the events of all sources to yield, earliest first, until all have ended
+// or yield returns false.
+func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
+	type head struct {
+		events.Event
+		from *eventSource
+	}
+	var heads []head
+	for _, src := range sources {
+		if e, ok := <-src.events; ok {
+			heads = append(heads, head{e, src})
+		}
+	}
+
+	for len(heads) > 0 {
+		first := 0
+		for i, h := range heads {
+			if h.Time.Before(heads[first].Time) {
+				first = i
+			}
+		}
+		if !yield(heads[first].Event) {
+			return false
+		}
+		if e, ok := <-heads[first].from.events; ok {
+			heads[first].Event = e
+		} else {
+			heads = slices.Delete(heads, first, first+1)
+		}
+	}
+	return true
+}
+
+// followEvents streams the new events of every host, also of hosts that join later, until the client disconnects.
+func (a *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWriter) {
+	ctx, cancel := context.WithCancel(r.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	yield := func(line []byte) bool {
+		if maySeeEventLine(rightsOf(r), line) && !out.put(line) {
+			cancel()
+			return false
+		}
+		return true
+	}
+
+	followed := map[string]string{} // host ids by name: a host that rejoins restarts its sequence
+	from := asked.since
+	if from.IsZero() {
+		from = time.Now()
+	}
+	// Hosts that are known now get the client's own query. By default that means "from your next event", which does not
+	// depend on their clocks.
+	q := r.URL.Query()
+	sinceAsked := func() url.Values { return queryWith(r.URL.Query(), "since", time.Since(from).String()) }
+
+	for {
+		changed := a.pool.Changed()
+		for _, m := range a.pool.Members() {
+			id := m.Tags[mesh.TagHostID]
+			if m.Status == gossip.StatusLeft || id == "" || followed[m.Name] == id {
+				continue
+			}
+			followed[m.Name] = id
+			q := q // q is reset below
+			wg.Go(func() { a.followHost(ctx, m, q, sinceAsked, yield) })
+		}
+		q = nil
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// followHost streams one host's events to yield until the host leaves the mesh. After an interruption it reconnects and
+// resumes at the last sequence number. If it has neither such a position nor an initial query, it calls catchUpQuery to
+// build one.
+func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, catchUpQuery func() url.Values, yield func(line []byte) bool) {
+	var retry sleep.Backoff
+	for ctx.Err() == nil {
+		m, known := gossip.Find(a.pool.Members(), host.Name)
+		if known && (m.Status == gossip.StatusLeft || m.Tags[mesh.TagHostID] != host.Tags[mesh.TagHostID]) {
+			return
+		}
+		if q == nil {
+			q = catchUpQuery()
+		}
+		err := a.connections.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
+			if seq := h.Get(api.HeaderSeq); seq != "" {
+				q = queryWith(q, "after", seq)
+			}
+		}, func(line []byte) bool {
+			retry.Reset()
+			e, err := events.Parse(line)
+			if err == nil {
+				q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
+			}
+			return !memberMaySendEvent(m, e) || yield(slices.Clone(line))
+		})
+		if err != nil && ctx.Err() == nil {
+			a.log.Debug("follow events", "host", host.Name, "error", err)
+		}
+		if !q.Has("after") {
+			q = nil
+		}
+		retry.Wait(ctx)
+	}
+}
+
+func queryWith(q url.Values, key, value string) url.Values {
+	out := url.Values{}
+	for k, v := range q {
+		out[k] = v
+	}
+	out.Set(key, value)
+	return out
+}

@@ -1,0 +1,258 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+)
+
+// The roles of a host as `hosts` shows them.
+const (
+	roleLeader = "leader"
+	roleVoter  = "voter"
+	roleAgent  = "agent"
+)
+
+// hostsAPI lists, drains and removes hosts, at the leader.
+type hostsAPI struct {
+	self    *mesh.Self
+	pool    *gossip.Pool
+	raft    *mesh.LocalRaftServer
+	leader  Leader
+	reports HostReports
+	view    *leaderView
+}
+
+// getHosts lists the hosts of the roster.
+func (a *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return a.listHosts(r, state), nil
+}
+
+func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host {
+	now := time.Now()
+	roles := map[string]string{}
+	for _, p := range a.view.raftServers() {
+		switch {
+		case p.Leader:
+			roles[p.Name] = roleLeader
+		case p.Voter:
+			roles[p.Name] = roleVoter
+		}
+	}
+
+	all := a.pool.Members()
+	members, obs, closed := mesh.ByName(all), a.leader.Observations(state), a.leader.ClosedPorts(all, now)
+	maintenance := planner.DescribeMaintenance(state, obs)
+	waits := planner.PlanHostSettingsRollout(state, obs, a.leader.Voters).Waits
+	cordonsIgnored := planner.WhyCordonsAreIgnored(state, obs)
+
+	out, ingress := []api.Host{}, topology.IngressHosts(state)
+	for _, h := range state.Hosts() {
+		line := a.describeHost(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
+		if line.Status != statusJoining {
+			line.Notes = append(mesh.WarningsFromTexts(troubles.HostNetwork, closed[h.Name]...), line.Notes...)
+		}
+		if line.Cordon != nil {
+			line.Cordon.Ignored = cordonsIgnored
+		}
+		line.Notes, line.Note = mesh.FormatWarnings(line.Notes)
+		line.Reflexes = filterRuleTroublesByAccess(r, line.Reflexes)
+		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.HostBeingConfigured(state))
+		if waits[h.Name] != "" && rightsOf(r).Scoped() {
+			// Use a generic text, because the real one may name apps that this caller is not allowed to see.
+			line.Settings.Waits = "it is not its turn, or its agent restarts"
+		}
+		if _, runsIngress := slices.BinarySearch(ingress, h.Name); runsIngress {
+			line.Ingress = a.ingressReportOf(h.Name, line.Status == statusJoining, now)
+		}
+		if maintenance.IsActiveOrFailed() && maintenance.Host == h.Name {
+			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
+				maintenance.Why = "" // hide the reason, which may name apps outside the caller's rights
+			}
+		}
+		if r.URL.Query().Get("data") == "true" {
+			line.Data = visibleData(r, a.view.appDataOnHost(state, h, now))
+		}
+		out = append(out, line)
+	}
+	return visibleHosts(r, out)
+}
+
+// ingressReportOf returns the state of the ingress on a host that should run it.
+func (a *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *api.IngressReport {
+	r, current := a.reports.Of(host, now).Current()
+	switch {
+	case joining:
+		return &api.IngressReport{Why: api.IngressStarts}
+	case !current:
+		return &api.IngressReport{Why: "the host does not report to the leader"}
+	case r.Ingress == nil:
+		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
+	}
+	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinWarnings([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
+}
+
+// The values of api.Host.Status other than the member statuses of gossip.
+const (
+	statusSuspect = "suspect" // gossip sees the host alive, but it does not report to the leader
+	statusJoining = "joining" // the host has just enrolled, and is not yet in gossip or has not yet reported
+)
+
+func hostStatus(m gossip.Member, o topology.HostObs) string {
+	switch {
+	case o.Joining:
+		return statusJoining
+	case m.Name == "":
+		return string(gossip.StatusFailed)
+	case m.Status == gossip.StatusAlive && mesh.Suspect(o):
+		return statusSuspect
+	}
+	return string(m.Status)
+}
+
+// countCopiesOn counts the copies placed on a host, except finished runs of jobs.
+func countCopiesOn(state *topology.State, host string) (n int) {
+	for _, p := range state.PlacementsOn(host) {
+		if !state.IsFinishedJobRun(p) {
+			n++
+		}
+	}
+	return n
+}
+
+func (a *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
+	line := api.Host{
+		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
+		Labels: map[string]string{}, Copies: countCopiesOn(state, h.Name), Vitals: mesh.VitalsOf(a.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
+	}
+	if role == "" {
+		line.Role = roleAgent
+	}
+	note := func(kind troubles.Kind, text string) {
+		line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text})
+	}
+
+	// Use the host's last report even if it is old, so that its troubles stay visible while the host is silent.
+	last := a.reports.Of(h.Name, now)
+	r, ok := last.LastKnown()
+	_, line.Reporting = last.Current()
+	line.Starting, line.Disk, line.Vitals = r.Starting, o.Disk, mesh.FresherVitals(line.Vitals, r.Vitals, last.Age)
+	line.DiskFull = durable.LacksSpace(o.Disk)
+	if o.Cordon != "" {
+		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinWarnings([]string{r.Cordon.Why})}
+	}
+	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
+	line.Addresses = floatingAddressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
+
+	switch {
+	case ok && r.HostID != h.ID:
+		note(troubles.HostIdentity, "another host reports under this name")
+	case o.Labels != nil:
+		line.Labels = o.Labels
+	}
+	if h.Worker {
+		if line = markedAsWorker(line); o.Labels != nil {
+			line.Labels = o.Labels
+		}
+	}
+
+	if h.Removing {
+		note(troubles.HostLeaving, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
+	}
+	if m.Status == gossip.StatusAlive && !o.Joining && !line.Reporting {
+		note(troubles.HostSilent, "gossips, but does not report to the leader")
+	}
+	if m.Status == gossip.StatusFailed && line.Reporting {
+		note(troubles.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
+	}
+	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an agent of an earlier release sends its notes without a kind
+		line.Notes = append(line.Notes, mesh.WarningsFromTexts(troubles.HostFault, r.Notes...)...)
+	}
+	return line
+}
+
+// postDrain starts or ends the drain of a host.
+func (a *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
+	var req api.DrainRequest
+	if len(body) > 0 {
+		if err := Decode(body, &req); err != nil {
+			return nil, err
+		}
+	}
+	set := topology.SetDrain{Host: r.PathValue("host"), Drain: topology.DrainDraining, MayStop: req.Stop}
+	if r.URL.Path == "/v1/hosts/"+set.Host+"/undrain" {
+		set.Drain, set.MayStop = topology.DrainNone, false
+	} else if req.MoveData {
+		if err := a.moveDataOffHost(r, set.Host); err != nil {
+			return nil, err
+		}
+	} else if node := a.raft.Node(); node != nil {
+		a.view.inspector.Inspect(r.Context(), topology.Inquiry{Needs: node.State().NeedsOfCopiesOn(set.Host)})
+	}
+	return a.drain(r, set)
+}
+
+func (a *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
+	res, err := commit(r, a.raft, topology.Command{SetDrain: &set})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}
+
+// moveDataOffHost starts moving the data off a host before its drain.
+func (a *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
+	state, obs, err := a.view.observedStateForLeaving(r.Context(), host)
+	if err != nil {
+		return err
+	}
+	moves, stay := planner.Evacuation(state, obs, host)
+	if len(stay) > 0 {
+		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, joinUnplacedReasons(stay))
+	}
+	return a.beginCopyMoves(r, moves)
+}
+
+func joinUnplacedReasons(stay []topology.Unplaced) string {
+	var why []string
+	for _, u := range stay {
+		why = append(why, fmt.Sprintf("%s: %s", u.Copy, u.Reason))
+	}
+	return strings.Join(why, "; ")
+}
+
+func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) error {
+	request := r.Header.Get(api.HeaderRequest)
+	defer r.Header.Set(api.HeaderRequest, request)
+	for _, m := range moves {
+		// The idempotency key can cover only one command, so save it for the drain that follows. The moves need none,
+		// because a retry skips those already in progress.
+		r.Header.Del(api.HeaderRequest)
+		if _, err := commit(r, a.raft, topology.Command{MoveCopy: &m}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// floatingAddressesAt lists the floating addresses that a host holds. A fresh report overrules the lease: the host may have
+// failed to add the address, or may be releasing it.
+func floatingAddressesAt(host string, held []topology.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
+	for _, a := range held {
+		if a.Host == host && (!fresh || slices.Contains(r.Wants, a.Address)) {
+			out = append(out, api.HostAddress{Address: a.Address, Token: a.Token})
+		}
+	}
+	return out
+}

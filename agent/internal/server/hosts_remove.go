@@ -1,0 +1,287 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+)
+
+// postRemove advances the removal of a host by one step, and returns the reason for any wait.
+// The client repeats the request until the host is gone. Each step depends only on the log and
+// the host's reports, so a new leader can continue.
+func (a *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
+	var req api.RemoveRequest
+	if len(body) > 0 {
+		if err := Decode(body, &req); err != nil {
+			return nil, err
+		}
+	}
+
+	name := r.PathValue("host")
+	state, err := a.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	h, ok := state.Host(name)
+	if !ok {
+		return describePastRemoval(state, name)
+	}
+	if len(state.Hosts()) == 1 {
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, a.self.MeshName())
+	}
+	if allOthersAreWorkers(state, name) {
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
+	}
+
+	// A reachable host is drained and deletes its files before it is removed. An unreachable one can be removed only with
+	// --force.
+	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
+	rm := topology.RemoveHost{Name: name, ID: h.ID}
+	if a.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
+		rm.Drained = true
+		out.Waiting, err = a.advanceDrainAndCleanup(r, state, h, req.Force, &out)
+	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; "+
+			"start it and try again, or remove it without that proof (--force)", name)
+	}
+
+	if err == nil && out.Waiting == "" {
+		out.Waiting, err = a.removeFromQuorum(r.Context(), h)
+	}
+	if err != nil || out.Waiting != "" {
+		return out, err
+	}
+	rm.Unproved = out.Unproved
+	return a.unenrol(r, rm, out)
+}
+
+// isReachable reports whether a host can be asked to remove its copies and files: gossip sees it alive, or it reports to
+// the leader. A host that has only just gone silent still counts.
+func (a *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
+	m, known := gossip.Find(a.pool.Members(), h.Name)
+	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
+		return true
+	}
+	r, ok := a.reports.Of(h.Name, now).Current()
+	return ok && r.HostID == h.ID
+}
+
+// advanceDrainAndCleanup drains a host and checks that it has removed its files. It returns the reason to wait, or "" when done.
+func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
+	if !h.Removing {
+		if waits, err := a.evacuateData(r, h, force); err != nil || waits != "" {
+			return waits, err
+		}
+		if _, err := a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
+			return "", err
+		}
+		return "it is being emptied", nil
+	}
+	if h.Drain != topology.DrainDrained {
+		return a.whyNotDrained(state, h.Name), nil
+	}
+
+	rep, ok := a.reports.Of(h.Name, time.Now()).Current()
+	switch {
+	case !ok || rep.HostID != h.ID || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
+		return "it has not yet reported its remaining copies and files", nil
+	case len(rep.Copies) > 0:
+		return fmt.Sprintf("%d copies still run there", len(rep.Copies)), nil
+	case rep.Cleared:
+		out.Proved = append(out.Proved, mesh.ProvedCopies, mesh.ProvedFiles)
+	case rep.Left != "" && force:
+		out.Proved, out.Unproved = append(out.Proved, mesh.ProvedCopies), append(out.Unproved, mesh.ProvedFiles)
+	case rep.Left != "":
+		return "it cannot remove the files of its copies: " + rep.Left, nil
+	default:
+		return "it is removing the files of its copies", nil
+	}
+	return "", nil
+}
+
+// evacuateData moves the data off a host that is to be removed, and drains it. It returns the reason to wait, or "" when
+// done. With force, data that cannot move does not stop the removal.
+func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
+	state, obs, err := a.view.observedStateWithNeeds(r.Context(), func(s *topology.State) (ask topology.Inquiry) {
+		if h.Drain == topology.DrainNone { // during a drain, the leader asks by itself
+			ask.Needs = s.NeedsOfCopiesOn(h.Name)
+		}
+		return ask
+	})
+	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
+		return "", err
+	}
+	plan := planner.PlanDataEvacuation(state, obs, h.Name)
+	if len(plan.Stay) > 0 && !force {
+		again := "remove it again"
+		if h.Drain != topology.DrainNone {
+			again = "run ganglion undrain " + h.Name + " and " + again
+		}
+		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Fix that, then %s; or give the data up with --force",
+			h.Name, joinUnplacedReasons(plan.Stay), again)
+	}
+	if err = a.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
+		_, err = a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
+	}
+	return plan.Waits, err
+}
+
+// whyNotDrained explains why a host is not drained yet, with the reason for one copy if it is known.
+func (a *hostsAPI) whyNotDrained(state *topology.State, host string) string {
+	placed := state.PlacementsOn(host)
+	if len(placed) == 0 {
+		return "its copies are being stopped"
+	}
+	text := fmt.Sprintf("%d copies are still placed on it", len(placed))
+	if d := a.leader.Decision(); d != nil {
+		for _, u := range slices.Concat(d.Stays, d.Unplaced) {
+			if slices.ContainsFunc(placed, func(p topology.Placement) bool { return p.Key() == u.Copy }) {
+				return text + ": " + u.Copy.String() + ": " + u.Reason
+			}
+		}
+	}
+	return text + ": " + placed[0].Key().String() + " is on its way"
+}
+
+// removeFromQuorum takes a host's Raft server out of the quorum. It returns the reason to wait, or "" when done. If the
+// host is the leader, it transfers leadership first.
+func (a *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (string, error) {
+	if h.Name == a.self.Name {
+		node := a.raft.Node()
+		if node == nil {
+			return "", &consensus.NotLeaderError{}
+		}
+		// Mark this host as leaving before transferring leadership. If it is the only voter, that makes another host a
+		// voter.
+		a.leader.Retire(h.ID)
+		if err := node.Transfer(ctx); err != nil && !errors.As(err, new(*consensus.NotLeaderError)) {
+			return fmt.Sprintf("it leads, and no other host can take over yet: %v", err), nil
+		}
+		return "it led; another leads now", nil
+	}
+	for _, p := range a.view.raftServers() {
+		if p.Name == h.Name {
+			a.leader.Retire(h.ID)
+			return "it is still in the quorum", nil
+		}
+	}
+	return "", nil
+}
+
+// unenrol takes the host off the roster, which revokes its identity. The leader's loop emits
+// the event.
+func (a *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Removal) (any, error) {
+	res, err := commit(r, a.raft, topology.Command{RemoveHost: &rm})
+	if err != nil {
+		return nil, err
+	}
+	a.reports.Forget(rm.Name)
+	out.Done, out.Revision = true, res.Revision
+	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
+	if node := a.raft.Node(); node != nil {
+		addExposedSecrets(&out, node.State())
+		out.Tokens = tokensCreatedOnHost(node.State(), rm.Name, time.Now())
+	}
+	c, _ := callerOf(r) // cannot fail, because the request has already been authenticated
+	if id, ok := c.token(); ok {
+		out.OwnToken = id
+	}
+	return out, nil
+}
+
+// addExposedSecrets lists in the response the secrets that a removed host had access to, so that the user can rotate them.
+// For each secret, it also lists the backup targets and the stateful apps that use it.
+func addExposedSecrets(out *api.Removal, state *topology.State) {
+	r, _ := state.Revoked(out.ID)
+	out.WithData, out.Passwords, out.Credentials = map[string][]string{}, map[string][]string{}, map[string][]string{}
+	for _, t := range state.BackupTargets() {
+		for _, name := range t.Spec.SecretNames() {
+			switch {
+			case !slices.Contains(r.Secrets, name):
+			case name == t.Spec.Password:
+				out.Passwords[name] = append(out.Passwords[name], t.Spec.Name)
+			default:
+				out.Credentials[name] = append(out.Credentials[name], t.Spec.Name)
+			}
+		}
+	}
+
+	for a := range state.AppEntries() {
+		for name, use := range a.Spec.Secrets { // order does not matter
+			if a.KeepsData() && use.Certificate == "" && slices.Contains(r.Secrets, name) {
+				out.WithData[name] = append(out.WithData[name], a.Spec.Name)
+			}
+		}
+	}
+
+	for _, name := range r.Secrets {
+		switch x, ok := topology.SecretsOf(state).Get(name); {
+		case name == topology.CertificateSecretPrefix:
+			out.Certificates = true
+		case topology.IsInternalSecret(name):
+			out.CertificateKeys = true
+		case ok:
+			v, _ := x.Value(x.Current)
+			out.Secrets = append(out.Secrets, api.SeenSecret{Name: name, Generated: v.Generated})
+		}
+	}
+}
+
+// describePastRemoval answers for a host that is already off the roster, so that asking twice is harmless.
+func describePastRemoval(state *topology.State, name string) (any, error) {
+	r, ok := state.RevocationByHostName(name)
+	if !ok || r.Left && !r.HostWasDeclaredLost() {
+		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
+	}
+	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
+	addExposedSecrets(&out, state)
+	out.Tokens = tokensCreatedOnHost(state, name, time.Now())
+	out.Proved, out.Unproved = mesh.VerifiedRemovalSteps(r)
+	return out, nil
+}
+
+// postRetire takes a drained host off the roster at its own request, once it is out of the quorum. The leader cannot
+// retire itself, so it transfers leadership first.
+func (a *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
+	name := r.PathValue("host")
+	c, err := callerOf(r)
+	if err != nil {
+		return nil, err
+	}
+	if !c.isHost(name) {
+		return nil, api.Errorf(api.CodeDenied, "retire host %s: only its own agent may", name)
+	}
+
+	state, err := a.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	h, ok := state.Host(name)
+	if !ok {
+		return nil, nil
+	}
+	if h.Drain != topology.DrainDrained {
+		return nil, api.Errorf(api.CodeRejected, "retire host %s: it is not drained", name)
+	}
+	if waiting, err := a.removeFromQuorum(r.Context(), h); err != nil || waiting != "" {
+		if err == nil {
+			err = api.Errorf(api.CodeRejected, "retire host %s: %s", name, waiting)
+		}
+		return nil, err
+	}
+	if _, err := commit(r, a.raft, topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
+		return nil, err
+	}
+	a.reports.Forget(name) // no need to emit HostLeft here: the leader's loop does that
+	return nil, nil
+}

@@ -1,0 +1,63 @@
+package server
+
+import (
+	"crypto/rand"
+	"net/http"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+)
+
+// keysAPI serves the rotation of the gossip key. The keys themselves never pass through the API.
+type keysAPI struct {
+	pool    *gossip.Pool
+	raft    *mesh.LocalRaftServer
+	reports HostReports
+}
+
+// getKeyStatus returns the phase of the rotation, and the keys and certificate of each host.
+func (a *keysAPI) getKeyStatus(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return keys.Status(state, a.pool.Members(), a.reports, time.Now()), nil
+}
+
+// postRotate begins a rotation. The leader's loop takes it through its phases.
+func (a *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if err := keys.CheckHostsSupportRotation(keys.Status(state, a.pool.Members(), a.reports, time.Now())); err != nil {
+		return nil, err
+	}
+	key := make([]byte, topology.GossipKeyBytes)
+	rand.Read(key) //nolint:errcheck // never fails
+	if _, err := commit(r, a.raft, topology.Command{RotateGossip: &topology.RotateGossipKey{Key: key}}); err != nil {
+		return nil, err
+	}
+	// The rotation has begun, so the request must not fail now: the client would retry and start a second one. Hence read
+	// the local state, which cannot fail.
+	if node := a.raft.Node(); node != nil {
+		state = node.State()
+	}
+	return keys.Status(state, a.pool.Members(), a.reports, time.Now()), nil
+}
+
+// signHostCertificate signs the certificate of a joining host. The certificate is short-lived if the host's release can renew it.
+func (ma *meshAPI) signHostCertificate(state *topology.State, req trust.JoinRequest, worker bool) ([]byte, error) {
+	life := trust.LongLife
+	if req.Renews {
+		life = keys.CertificateLifetime(state, ma.certLife)
+	}
+	if worker {
+		return mesh.AuthorityIn(state).SignWorker(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), life)
+	}
+	return mesh.AuthorityIn(state).SignHost(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), life)
+}

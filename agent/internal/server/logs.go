@@ -1,0 +1,285 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
+)
+
+// outputAPI streams the output of copies, and of commands that users run beside them.
+type outputAPI struct {
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	copies      Copies
+	outputs     *output.Store
+	redact      func(app, text string) string
+	emit        func(events.Draft)
+	log         *slog.Logger
+}
+
+// logCursorFormat is the format of a position in the output of a copy: the offsets in stdout and stderr.
+const logCursorFormat = "%d,%d"
+
+// logOptions parses the parameters of a request for output.
+func logOptions(q url.Values) (opt output.ReadOptions, err error) {
+	opt.Follow, opt.Version = q.Get("follow") == "true", q.Get("version")
+	if t := q.Get("tail"); t != "" {
+		if opt.Tail, err = strconv.Atoi(t); err != nil || opt.Tail < 0 {
+			return opt, api.Errorf(api.CodeInvalid, "tail %q: want a number of lines", clip.Text(t))
+		}
+	}
+	if since := q.Get("since"); since != "" {
+		d, err := intent.ParseDuration(since)
+		if err != nil || d <= 0 {
+			return opt, api.Errorf(api.CodeInvalid, "since %q: want a duration such as 10m or 24h", clip.Text(since))
+		}
+		opt.Since = time.Now().Add(-d)
+	}
+	if q.Get("after") != "" {
+		opt.Tail, opt.Since = 0, time.Time{}
+	}
+	if q.Get("until") != "" {
+		opt.Until = new(output.Cursor)
+	}
+	return opt, cmp.Or(parseLogCursor(q, "from", &opt.From), parseLogCursor(q, "after", &opt.From), parseLogCursor(q, "until", opt.Until))
+}
+
+// parseLogCursor parses the log position in the named query parameter into the given cursor. It does nothing if the
+// parameter is absent.
+func parseLogCursor(q url.Values, key string, cursor *output.Cursor) error {
+	if at := q.Get(key); at != "" {
+		if _, err := fmt.Sscanf(at, logCursorFormat, &cursor.Stdout, &cursor.Stderr); err != nil || cursor.Stdout < 0 || cursor.Stderr < 0 {
+			return api.Errorf(api.CodeInvalid, "%s %q: want the next of a line, or the from or until of a run", key, clip.Text(at))
+		}
+	}
+	return nil
+}
+
+// logQueryForCopy derives the query for one copy's log from a client's query for the whole app. A client that reconnects
+// sends one "resume" parameter for each copy, with the position that it had reached. This copy's position becomes the
+// parameter "after".
+func logQueryForCopy(q url.Values, c topology.CopyStatus) url.Values {
+	out := maps.Clone(q)
+	out.Del("resume")
+	for _, at := range q["resume"] {
+		if next, ok := strings.CutPrefix(at, copyHostKey(c)+" "); ok {
+			out.Set("after", next)
+		}
+	}
+	return out
+}
+
+// getLocalLogs streams the output of one copy that is or was on this host.
+func (a *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
+	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
+	if err != nil {
+		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
+		return
+	}
+	opt, err := logOptions(logQueryForCopy(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: a.self.Name}))
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	out := newLineWriter(w)
+	out.replay = !opt.Follow
+	if err := a.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) }); err != nil {
+		a.log.Debug("stream logs", "copy", id, "error", err)
+	}
+}
+
+// readOutput passes the output of a local copy to yield, until that returns false.
+func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt output.ReadOptions, yield func(api.LogChunk) bool) error {
+	if a.outputs == nil {
+		return nil // this host's driver stores no output
+	}
+	var gaps output.LostOutputFilter
+	err := a.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
+		if c.Data = gaps.ReplaceNULsWithNotice(c); len(c.Data) == 0 {
+			return nil
+		}
+		if !yield(api.LogChunk{
+			Copy: id.String(), Host: a.self.Name, Stream: c.Stream, Data: a.redact(id.App, string(c.Data)), Next: formatLogCursor(c.Next),
+			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
+		}) {
+			return io.ErrClosedPipe
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// locateEvery is the minimum time between two lookups of where an app's copies run, while a client follows their logs.
+const locateEvery = time.Second
+
+// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that have
+// some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
+func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
+	if _, err := logOptions(r.URL.Query()); err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	copies, cursor, err := a.locateCopies(r, "")
+	var places []topology.CopyStatus
+	if err == nil {
+		places, err = a.logSourcesOf(r, copies)
+	}
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+
+	out := newLineWriter(w)
+	past := a.pastLogs(r, places)
+	out.replay = true
+	next, connected := past.write(r.Context(), out)
+	if out.flushAndStopBuffering() && past.follow && connected {
+		a.followLogs(r, copies, cursor, next, out)
+	}
+}
+
+// logSourcesOf returns the pairs of copy and host whose past output a request wants.
+func (a *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
+	app := r.PathValue("app")
+	n, _ := copyNumber(r) // locateCopies has already validated the copy number
+	places := a.withFormerLogHosts(r.Context(), app, n, copies)
+	if n != nil && len(places) == 0 {
+		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
+	}
+	if host := r.URL.Query().Get("host"); host != "" {
+		places = slices.DeleteFunc(places, func(c topology.CopyStatus) bool { return c.Host != host })
+	}
+	return places, nil
+}
+
+// followLogs streams the new output of an app's copies, and follows copies that move. next holds the positions up to
+// which past output was sent.
+func (a *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter) {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	known := map[string]bool{}
+	for {
+		for _, c := range copies {
+			place := copyHostKey(c)
+			if c.Host == "" || known[place] {
+				continue // it has no host yet, or is already being read on this host
+			}
+			known[place] = true
+			q := logQueryForCopy(r.URL.Query(), c)
+			if at := next[place]; at != "" {
+				q = queryWith(q, "after", at)
+			}
+			reading.Go(func() { a.followCopy(ctx, c, q, out) })
+		}
+
+		wait := locateEvery
+		// Only a leader returns a cursor. Without a leader each lookup has to ask all hosts, so poll less often.
+		if cursor == "" {
+			wait = locateTimeout
+		}
+		if !sleep.For(ctx, wait) {
+			return
+		}
+		if now, next, err := a.locateCopies(r, cursor); err == nil {
+			copies, cursor = now, next
+		}
+	}
+}
+
+func copyHostKey(c topology.CopyStatus) string { return c.ID + " " + c.Host }
+
+// followCopy forwards a copy's output from one host while that host is in the mesh. It reconnects after each interruption.
+func (a *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
+	var retry sleep.Backoff
+	broken := false // true once the client has been notified of the current interruption
+	for {
+		m, ok := gossip.Find(a.pool.Members(), c.Host)
+		err := errors.New("read output: gossip does not know host " + c.Host)
+		if ok {
+			err = streamOutput(ctx, a.connections.ClientForMember(m), c, q, func() {}, func(line []byte) bool {
+				retry.Reset()
+				broken = false
+				var chunk api.LogChunk
+				if json.Unmarshal(line, &chunk) == nil && chunk.Next != "" {
+					q = queryWith(q, "after", chunk.Next)
+				}
+				return out.put(slices.Clone(line))
+			})
+		}
+
+		if err != nil && !broken && ctx.Err() == nil {
+			broken = true
+			out.putJSON(api.LogChunk{Copy: c.ID, Host: c.Host, Error: err.Error()})
+		}
+		if !ok || m.Status == gossip.StatusLeft || !retry.Wait(ctx) {
+			return
+		}
+	}
+}
+
+// locateTimeout is how long a request for logs waits for a leader to locate the copies: long
+// enough for an election.
+const locateTimeout = 6 * time.Second
+
+// locateCopies asks the leader for the copies that a request names, and returns the status cursor of the answer. If
+// after is set, it waits for a change since that cursor, and fails on timeout. Without a leader the reachable hosts
+// answer, and the cursor is empty.
+func (a *outputAPI) locateCopies(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, "", err
+	}
+
+	var st topology.AppStatus
+	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
+	defer cancel()
+	app := r.PathValue("app")
+	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, a.connections.Client(a.self.Addr())
+	if after != "" {
+		query = url.Values{"app": {app}, "after": {after}}
+	}
+	head, err := self.GetWithHeader(ctx, "/v1/status", query, &st)
+	if err != nil && after == "" && ctx.Err() != nil {
+		head, err = self.GetWithHeader(r.Context(), "/v1/status", queryWith(query, "stale", api.StaleNow), &st)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+
+	cursor = head.Get(headerCursor)
+	if n == nil {
+		return st.Copies, cursor, nil
+	}
+	want := workload.CopyID{App: app, N: *n}.String()
+	return slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID != want }), cursor, nil
+}

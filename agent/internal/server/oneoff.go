@@ -1,0 +1,96 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+)
+
+// postOneOff reserves a host for a one-off command of an app. The client then sends the command to that host in a second
+// request. The host releases the reservation afterwards, or if that request never comes.
+func (aa *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, err
+	}
+	state, obs, err := aa.view.observedState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	app, ok := state.App(r.PathValue("app"))
+	if !ok {
+		return nil, api.Errorf(api.CodeNotFound, "no app %q in mesh %s (ganglion status)", clip.Text(r.PathValue("app")), state.MeshName())
+	}
+	o, why := planner.PlaceOneOff(state, obs, app, n)
+	if why != "" {
+		return nil, api.Errorf(api.CodeRejected, "%s", why)
+	}
+	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: new(o)})
+	o.ID = res.Revision
+	return o, err
+}
+
+// postEndOneOff records that a one-off command on the calling host has ended.
+func (aa *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
+	var req topology.EndOneOff
+	if err := decodeFromAgent(body, &req); err != nil {
+		return nil, err
+	}
+	if _, err := aa.access.requireHost(r, req.Host, "end a one-off"); err != nil {
+		return nil, err
+	}
+	res, err := commit(r, aa.raft, topology.Command{EndOneOff: &req})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}
+
+// postRunOneOff forwards the streaming request of a one-off command, and its response, to the host that runs it.
+func (a *outputAPI) postRunOneOff(w http.ResponseWriter, r *http.Request) {
+	enableDuplex(w, r)
+	defer abortBodyReads(w)
+	app := r.PathValue("app")
+	a.relayTo(w, r, "run a command of "+clip.Text(app), r.PathValue("host"), "/v1/local/one-offs/"+url.PathEscape(app)+"/"+url.PathEscape(r.PathValue("id")))
+}
+
+// postLocalRunOneOff runs a one-off command that is placed on this host. The command ends when the client disconnects.
+func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
+	enableDuplex(w, r)
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	var start api.RunStart
+	if kind, data, unread := api.ReadFrame(r.Body); err != nil || unread != nil || kind != api.FrameStart || json.Unmarshal(data, &start) != nil {
+		api.WriteError(w, api.Errorf(api.CodeInvalid, "the request does not say what to run"))
+		return
+	}
+
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.WriteHeader(http.StatusOK)
+	out := &syncFrameWriter{w: flushingWriter{w}}
+	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
+
+	o := copies.OneOff{ID: id, App: r.PathValue("app"), Env: start.Env, User: start.User, Entrypoint: start.Entrypoint}
+	o.Begins = func(owner workload.CopyID) {
+		command, by := start.Command, requesterOf(r)
+		if start.Entrypoint != nil {
+			command = append([]string{*start.Entrypoint}, command...)
+		}
+		a.log.Info("a user runs a one-off command", "copy", owner.String(), "by", by)
+		a.emit(events.New(events.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
+			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
+		}))
+	}
+	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
+
+	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
+		func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+			return a.copies.RunOneOff(ctx, o, c)
+		}))
+}

@@ -1,0 +1,180 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+)
+
+const (
+	// How long a host waits for the senses of a rule: in reflex try, and in a plan.
+	trialSenseTimeout = 12 * time.Second
+	planSenseTimeout  = 1500 * time.Millisecond
+	// trialAnswerTime is how much longer the leader waits for the hosts.
+	trialAnswerTime = 2 * time.Second
+	trialsAtOnce    = 512
+)
+
+// trialsAPI asks the hosts what rules would do if they were applied.
+type trialsAPI struct {
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	reflexes    Reflexes
+}
+
+// postTrial tries rules on all hosts. The commands of new senses run only for a caller who may apply them.
+func (ta *trialsAPI) postTrial(r *http.Request, body []byte) (any, error) {
+	var req api.TrialRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	state, err := ta.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	intents, err := checkTrial(req)
+	if err != nil {
+		return nil, err
+	}
+
+	mayApply := rightsOf(r).Allows(topology.CanWrite) && checkRepairConsentAccess(r, state, intents) == nil
+	return ta.tryOnAllHosts(r.Context(), state, api.TrialOf(intents), mayApply, trialSenseTimeout), nil
+}
+
+// checkTrial validates the rules and senses of a trial, and returns them with their defaults. An app of the result has only its
+// name and its rules.
+func checkTrial(req api.TrialRequest) (intent.Intents, error) {
+	if len(req.Rules) > topology.MaxReflexes {
+		return intent.Intents{}, api.Errorf(api.CodeInvalid, "try %d reflexes: at most %d are tried at once; split the file", len(req.Rules), topology.MaxReflexes)
+	}
+	checked, err := api.CheckIntents(intent.Intents{Senses: req.Senses})
+	if err != nil {
+		return checked, err
+	}
+	judge, err := api.NewJudge()
+	if err != nil {
+		return checked, err
+	}
+
+	for _, rule := range req.Rules {
+		one := intent.Intents{Reflexes: []intent.Reflex{rule.Reflex}}
+		if err = one.Validate(); err == nil {
+			one = one.Normalize()
+			err = judge.Reflex(one.Reflexes[0], rule.App)
+		}
+		switch {
+		case err != nil:
+			return checked, api.Errorf(api.CodeInvalid, "try reflex %s: %v", topology.Clip(api.RuleName(rule.Reflex.Name, rule.App)), err)
+		case rule.App == "":
+			checked.Reflexes = append(checked.Reflexes, one.Reflexes...)
+		default:
+			checked.Apps = append(checked.Apps, intent.App{Name: rule.App, Reflexes: one.Reflexes})
+		}
+	}
+	return checked, nil
+}
+
+// postLocalTrial tries rules on this host, for the leader.
+func (ta *trialsAPI) postLocalTrial(r *http.Request, body []byte) (any, error) {
+	var req api.HostTrialRequest
+	if err := decodeFromAgent(body, &req); err != nil {
+		return nil, err
+	}
+	return ta.reflexes.Try(r.Context(), req)
+}
+
+func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *topology.State, trial api.TrialRequest, newCommands bool, senseTimeout time.Duration) api.Trial {
+	req := api.HostTrialRequest{TrialRequest: trial, NewCommands: newCommands, SenseTimeoutMS: senseTimeout.Milliseconds()}
+	req.Senses = slices.Clone(req.Senses)
+	for _, stored := range state.Senses() {
+		if !slices.ContainsFunc(trial.Senses, func(s intent.Sense) bool { return s.Name == stored.Spec.Name }) {
+			req.Senses = append(req.Senses, stored.Spec)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, senseTimeout+trialAnswerTime)
+	defer cancel()
+	alive := slices.DeleteFunc(slices.Clone(ta.pool.Members()), func(m gossip.Member) bool { return m.Status != gossip.StatusAlive })
+	answers := callEachHost(ctx, alive, trialsAtOnce, func(ctx context.Context, m gossip.Member) (answer api.HostTrial, err error) {
+		if m.Name == ta.self.Name {
+			return ta.reflexes.Try(ctx, req)
+		}
+		err = ta.connections.ClientForMember(m).Post(ctx, "/v1/local/reflexes/try", nil, req, &answer)
+		return answer, err
+	})
+
+	byHost := map[string]api.HostTrial{}
+	for i, m := range alive {
+		if answers[i].Host == m.Name { // another host may have taken over the address
+			byHost[m.Name] = answers[i]
+		}
+	}
+	result := api.Trial{Hosts: []api.HostTrial{}}
+	for h := range state.EachHost() {
+		if answer, ok := byHost[h.Name]; ok {
+			result.Hosts = append(result.Hosts, answer)
+		} else {
+			result.Missing = append(result.Missing, h.Name)
+		}
+	}
+	return result
+}
+
+// planWarnings tries the new and changed rules of a plan, without running new commands. It warns of those that would act at
+// once, and of those that no host lets act.
+func (ta *trialsAPI) planWarnings(ctx context.Context, state *topology.State, intents intent.Intents) (warnings []string) {
+	req := api.TrialOf(intents)
+	req.Rules = slices.DeleteFunc(req.Rules, func(rule api.TrialRule) bool {
+		return rule.Reflex.Mode == intent.ModeObserve || state.HasReflex(rule.App, rule.Reflex)
+	})
+	if len(req.Rules) == 0 {
+		return nil
+	}
+
+	trial := ta.tryOnAllHosts(ctx, state, req, false, planSenseTimeout)
+	for _, rule := range req.Rules {
+		warnings = append(warnings, warningsOfTrial(rule, trial)...)
+	}
+	return warnings
+}
+
+func warningsOfTrial(rule api.TrialRule, trial api.Trial) (warnings []string) {
+	name := api.RuleName(rule.Reflex.Name, rule.App)
+	var acting, actions, refusals []string
+	able := false
+	for _, host := range trial.Hosts {
+		for _, tried := range host.Rules {
+			if tried.Rule != name {
+				continue
+			}
+			if tried.Unable == "" {
+				able = true
+			} else {
+				refusals = append(refusals, host.Host+": "+tried.Unable)
+			}
+			if i := slices.IndexFunc(tried.Targets, func(t api.TargetTrial) bool { return t.Verdict == api.VerdictActs }); i >= 0 {
+				acting, actions = append(acting, host.Host), append(actions, tried.Targets[i].Action)
+			}
+		}
+	}
+
+	if len(acting) > 0 {
+		warnings = append(warnings, fmt.Sprintf("reflex %s: its condition holds now on %s, so %s follows the apply; ganglion reflex try shows the values",
+			name, phrase.List(acting), actions[0]))
+	}
+	if !able && len(refusals) > 0 && !rule.Reflex.LocalRepair { // repairWarnings covers local_repair
+		warnings = append(warnings, fmt.Sprintf("reflex %s can act on no host; on %s", name, refusals[0]))
+	}
+	return warnings
+}

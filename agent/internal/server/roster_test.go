@@ -1,0 +1,43 @@
+package server
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+)
+
+func TestFloatingIPIsListedOnlyForTheHostThatHoldsIt(t *testing.T) {
+	const addr = "10.77.0.100"
+	held := []topology.HeldAddress{{Address: addr, Host: "h1", Token: 7}}
+	for _, c := range []struct {
+		name, host string
+		wants      []string
+		fresh      bool
+		shown      int
+	}{
+		{"holder", "h1", []string{addr}, true, 1},
+		{"holder that could not add it", "h1", nil, true, 0},
+		{"silent holder", "h1", nil, false, 1},
+		{"candidate", "h2", []string{addr}, true, 0},
+	} {
+		if got := floatingAddressesAt(c.host, held, api.Report{Wants: c.wants}, c.fresh); len(got) != c.shown {
+			t.Errorf("%s: %+v", c.name, got)
+		}
+	}
+}
+
+func TestRefusalOfAReinstalledHostNamesTheRemedy(t *testing.T) {
+	state, _ := topology.New().Apply(1, topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}})
+	state, _ = state.Apply(2, topology.Command{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "old"}})
+	s, join := &meshAPI{}, trust.JoinRequest{Host: "h2", HostID: "new"}
+	if err := s.checkNameFree(state, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {
+		t.Errorf("another key: %v", err)
+	}
+	join.HostID = "old"
+	if err := s.checkNameFree(state, join); err != nil {
+		t.Errorf("the same key: %v", err)
+	}
+}

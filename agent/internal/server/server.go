@@ -1,0 +1,252 @@
+// Package server serves the HTTP API of a host that is in a mesh, on the local socket and
+// on the mesh port. It authorizes each request, forwards it to the leader if need be, and
+// answers it. routes.go lists every route with its right and its handler.
+package server
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
+	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/live"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/packages"
+	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/output"
+)
+
+// Config configures a Server. Every field is required unless its comment says otherwise.
+type Config struct {
+	Mesh        mesh.Membership
+	Host        Host
+	Notes       *mesh.HostWarnings
+	Assignments mesh.Assignments
+	Waits       *mesh.AssignmentWatcher
+	Freeze      *freeze.Manager
+
+	Leader   Leader
+	Reports  HostReports
+	Grants   AgentRequestHandler
+	Reflexes Reflexes
+	Programs *live.Runner
+	Backups  *backups.Manager
+	Quorum   *quorum.Recoverer
+	Names    DiscoveryTableSource
+	Services Services
+	Targets  func() []api.TargetGroup // returns the target list for Prometheus
+	Dialer   mesh.Dialer              // tries the ports of other hosts
+
+	Copies    Copies
+	Usage     ResourceUsageMeter
+	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
+	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for live programs
+	Inspect   func(api.InspectRequest) api.Inspection              // answers the questions of the Inspector about this host
+	Inspector Inspector
+	Outputs   *output.Store // nil: the driver keeps no output
+	Data      *volumes.Manager
+	Mirrors   *mirrors.Manager
+	Artifacts *artifact.Store
+	Packages  *packages.Manager
+	Vault     *secrets.Vault
+	Redact    func(app, text string) string // masks secrets in the output of copies
+
+	TestNotify func(ctx context.Context, state *topology.State, name string) error
+
+	Recorder *events.Recorder
+	Stream   *events.Stream // nil: nats_stream is off
+	Emit     func(events.Draft)
+	Logger   *slog.Logger
+	Log      *debuginfo.Log // the last lines of Logger
+	DataDir  string
+
+	CertificateLife time.Duration // lifetime of a joining host's certificate, unless its release cannot renew it
+
+	NeverVoter bool // refuse to start a Raft server
+	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
+	Serve func(host string) (topology.HostAssignments, bool)
+}
+
+// Host is the agent that the server belongs to.
+type Host interface {
+	Version() api.Version
+	// NATS describes how to connect to NATS. dialled is the name or address at which the caller reached this host, or ""
+	// for the local socket.
+	NATS(has topology.Rights, dialled string) api.NATS
+	// Reach returns the ports of other hosts that this host cannot reach.
+	Reach() reach.Result
+	// NoLeader returns the error for a request that found no leader, with the likely cause.
+	NoLeader() error
+	// Leave takes this host out of the mesh. It blocks until its copies have moved.
+	Leave(ctx context.Context) error
+	// ForceLeave stops the copies of this host and forgets the mesh. It asks no leader.
+	ForceLeave(ctx context.Context) error
+	// NoteDuplicate records that the machine at addr is a clone with this host's identity. The boolean is true if that
+	// conflict has been resolved.
+	NoteDuplicate(addr string, over bool)
+	// GivesWay reports whether this machine is giving up its identity, because another machine uses it.
+	GivesWay() bool
+}
+
+// Leader is the leader role of this host. Its answers are current only while it leads.
+type Leader interface {
+	Leading() bool
+	Observations(*topology.State) topology.Observations
+	// Decision returns the last decision of this term, nil before the first.
+	Decision() *planner.Decision
+	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
+	// Addresses returns the floating addresses that a host holds, or that some host should hold.
+	Addresses(*topology.State) []api.MeshAddress
+	// AskForPaths asks all hosts to check the given file system paths, which an app is about to mount. The results arrive in
+	// their next reports.
+	AskForPaths(paths []string)
+	// Retire takes a host out of the quorum.
+	Retire(hostID string)
+	// Voters returns, by host, whether each voter answers.
+	Voters() map[string]bool
+	PublishThaw(*topology.State) error
+}
+
+// HostReports holds the last report of each host at the leader.
+type HostReports interface {
+	Of(host string, now time.Time) mesh.LastReport
+	// LastSelected returns when an app's port was last known to have a copy in the role that it routes to, such as a
+	// database's primary.
+	LastSelected(app, port string) time.Time
+	// Complete rebuilds a host's full report by applying a diff to its last one. The last argument is the diff's encoded
+	// length in bytes. It returns false if the host must send a full report instead.
+	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
+	// Withdrawn returns the ready copies that get no new connections.
+	Withdrawn() names.CopiesOutOfRotation
+	// News returns a channel that is closed when Version rises.
+	News() <-chan struct{}
+	Version() uint64
+	Forget(host string)
+}
+
+// AgentRequestHandler answers the requests that agents send to the leader. The server has authorized them.
+type AgentRequestHandler interface {
+	Report(api.Report) api.ReportAck
+	RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error)
+	Permit(context.Context, api.PermitRequest) (api.Permit, error)
+	Lend(context.Context, api.LoanRequest) (api.LoanResponse, error)
+	Act(ctx context.Context, req api.ActRequest, key string) error
+}
+
+// Reflexes gives access to the self-healing rules that run on this host. Its methods return *api.Error values, which can be
+// sent to the client unchanged.
+type Reflexes interface {
+	// Explain returns the current state of the named rule, or of all rules if the name is empty.
+	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
+	Vars(context.Context) ([]api.ReflexVar, error)
+	// RulesNeedingAttention returns the reflexes of this host that need an operator's attention.
+	RulesNeedingAttention() []api.ReflexTrouble
+	// Try returns what rules would do on this host if they were applied now.
+	Try(context.Context, api.HostTrialRequest) (api.HostTrial, error)
+	Mute(api.ReflexMute) error
+	Reset(context.Context, api.ReflexAbout) error
+}
+
+// DiscoveryTableSource serves the names table at the leader.
+type DiscoveryTableSource interface {
+	// After waits for the changes after a cursor. It fails if this host does not lead.
+	After(ctx context.Context, read names.ChangesRequest, wait time.Duration) (names.Update, error)
+}
+
+// Services keeps the service addresses of this host.
+type Services interface {
+	Describe() api.Services
+	// TryCopies checks that an app's ready copies on this host are reachable from outside, by asking another host to connect
+	// to them. The result is keyed by copy and then by port.
+	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
+	// TryLink sends datagrams to a host through the overlay link, and returns the size of the largest.
+	TryLink(host string, req api.TryLinkRequest) (mtu int, err error)
+}
+
+// Copies runs the copies of this host.
+type Copies interface {
+	Reports() []copies.CopyReport
+	StopLocal(workload.CopyID) error
+	StartLocal(workload.CopyID) error
+	RestartLocal(workload.CopyID) error
+	Attach(context.Context, workload.CopyID, workload.Command, copies.ExecOverrides) (workload.Exit, error)
+	RunOneOff(context.Context, copies.OneOff, workload.Command) (workload.Exit, error)
+}
+
+// ResourceUsageMeter measures the copies of this host.
+type ResourceUsageMeter interface {
+	// Measure returns the usage of those copies that run, in the same order.
+	Measure([]copies.CopyReport) []api.CopyUsage
+}
+
+// Server is the API of one host. As an http.Handler it serves the mesh port.
+type Server struct {
+	host   string
+	access *accessControl
+	mux    *routeTable
+	mesh   *meshAPI
+	hosts  *hostsAPI
+	status *statusAPI
+	stale  *leaderlessAPI
+}
+
+// New returns a Server. It starts no goroutine.
+func New(cfg Config) *Server {
+	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
+	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, connections: cfg.Mesh.Links}
+	s.mux.workers = &workerAuthorizer{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
+	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
+
+	dispatch := &dispatcher{connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
+	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, inspector: cfg.Inspector}
+	s.stale = &leaderlessAPI{
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, router: cfg.Mesh.Router,
+		host: cfg.Host, warnings: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
+	}
+
+	pkgs := s.addPackageRoutes(&cfg, dispatch)
+	live := s.addLiveProgramRoutes(&cfg, dispatch, view)
+	s.addAppRoutes(&cfg, dispatch, view, pkgs, live)
+	s.addMeshRoutes(&cfg, dispatch, view, s.addSecretRoutes(&cfg, dispatch), live)
+	s.addBackupTargetRoutes(&cfg, dispatch)
+	s.addNotificationRoutes(&cfg, dispatch)
+	s.addHostRoutes(&cfg, dispatch)
+	s.addServiceRoutes(&cfg, dispatch)
+	s.addStreamRoutes(&cfg, dispatch)
+	s.addDebugRoutes(&cfg, dispatch)
+	return s
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(api.HeaderHost, s.host)
+	if err := s.access.authorize(r); err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	s.mux.mux.ServeHTTP(w, r)
+}
+
+// localSocketKey marks the context of a request that came through the local socket. Its value is
+// the name of this host.
+type localSocketKey struct{}
+
+// ServeLocal serves a request of the local socket, whose users have the rights of root.
+func (s *Server) ServeLocal(w http.ResponseWriter, r *http.Request) {
+	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localSocketKey{}, s.host)))
+}

@@ -1,0 +1,225 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+)
+
+// The bounds of a token's lifetime, unless it never expires.
+const (
+	minTokenTTL = time.Second
+	maxTokenTTL = 3650 * 24 * time.Hour
+)
+
+// tokensAPI makes, lists and revokes tokens, at the leader.
+type tokensAPI struct{ raft *mesh.LocalRaftServer }
+
+// postToken makes a token. The mesh keeps only the hash of its secret.
+func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
+	var req api.TokenRequest
+	if len(body) > 0 {
+		if err := Decode(body, &req); err != nil {
+			return nil, err
+		}
+	}
+	if c, err := callerOf(r); req.Role == trust.RoleOperator && (err != nil || !c.isAdmin()) {
+		return nil, api.Errorf(api.CodeDenied, "create token for an operator: only local root may, no host by itself")
+	}
+
+	state, err := ta.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	made, put, err := NewToken(state, req, time.Now())
+	if err != nil {
+		return nil, err
+	}
+
+	// Drop the idempotency key. A retried request generates a new secret, but Raft would skip its command as a duplicate.
+	// The client would then get a token that was never stored.
+	r.Header.Del(api.HeaderRequest)
+	if _, err := commit(r, ta.raft, topology.Command{PutToken: &put}); err != nil {
+		return nil, err
+	}
+	return made, nil
+}
+
+// NewToken returns a new token and the Raft command that stores it. Older releases cannot store a token's expiry or limits.
+// So while the mesh is still at their level, a join token requested without limits is stored in the old format and
+// never expires. That keeps the mesh compatible with those releases.
+func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
+	req.Role = cmp.Or(req.Role, trust.RoleAgent)
+	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s",
+			clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
+	}
+	if len(state.Trust().CACert) == 0 { // the first leader has not committed the mesh's CA yet
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
+	}
+
+	t, err := trust.NewToken(state.Trust().CACert, req.Role)
+	if err != nil {
+		return api.Token{}, topology.PutToken{}, err
+	}
+	terms, err := tokenTermsOf(req, t.ID, now)
+	if err != nil {
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token: %v", err)
+	}
+
+	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID}
+	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
+	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
+	if !plain || state.FeatureLevel() >= topology.AccessLevel {
+		put.Terms, put.Ended, made.Expires = &terms, topology.EndedTokens(state, now), timeFromUnixMilli(terms.Expires)
+	}
+	return made, put, nil
+}
+
+// tokenTermsOf returns the expiry, use limit and rights of a requested token, with defaults filled in.
+func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
+	terms := topology.TokenTerms{
+		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
+		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
+	}
+	ttl := api.JoinTokenTTL
+	switch {
+	case req.Role == trust.RoleOperator:
+		ttl, terms.Operator, terms.Uses = api.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
+	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined:
+		return terms, errors.New("name, can, apps, set and confined are for the role operator")
+	}
+
+	if req.TTL != "" && req.TTL != api.TTLNever {
+		var err error
+		if ttl, err = intent.ParseDuration(req.TTL); err != nil || ttl < minTokenTTL || ttl > maxTokenTTL {
+			return terms, api.Errorf(api.CodeInvalid, "ttl %q: want a duration from 1s to 3650d, such as 1h or 7d, or never", clip.Text(req.TTL))
+		}
+	}
+	if req.TTL != api.TTLNever {
+		terms.Expires = now.Add(ttl).UnixMilli()
+	}
+	return terms, terms.Check()
+}
+
+// timeFromUnixMilli converts Unix milliseconds, as in topology.TokenTerms, to a time. It returns nil for 0.
+func timeFromUnixMilli(unixMilli int64) *time.Time {
+	if unixMilli == 0 {
+		return nil
+	}
+	return new(time.UnixMilli(unixMilli).UTC())
+}
+
+// getTokens lists the tokens, the oldest first.
+func (ta *tokensAPI) getTokens(r *http.Request, _ []byte) (any, error) {
+	state, err := ta.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	out, now := []api.TokenInfo{}, time.Now()
+	for _, t := range state.Tokens() {
+		out = append(out, tokenInfo(t, now))
+	}
+	slices.SortStableFunc(out, func(a, b api.TokenInfo) int { return a.Created.Compare(b.Created) })
+	return out, nil
+}
+
+func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
+	info := api.TokenInfo{ID: t.ID, Role: t.Role, State: api.TokenValid}
+	terms := t.Terms
+	if terms == nil {
+		return info
+	}
+	info.Expires, info.Uses, info.Used, info.Host = timeFromUnixMilli(terms.Expires), terms.Uses, len(terms.Keys), terms.Host
+	info.Name, info.Can, info.Apps, info.By = terms.Operator, terms.Rights.Can, terms.Rights.Apps, terms.By
+	info.Set, info.Confined = terms.Rights.Set, terms.Rights.Confined
+	if at := timeFromUnixMilli(terms.Created); at != nil {
+		info.Created = *at
+	}
+	switch {
+	case t.Expired(now):
+		info.State = api.TokenExpired
+	case t.UsedUp() && !t.IsOperatorToken():
+		info.State = api.TokenUsedUp
+	}
+	return info
+}
+
+// tokensCreatedOnHost returns the valid tokens that were created by a local user of host, or by its agent.
+func tokensCreatedOnHost(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
+	for _, t := range state.Tokens() {
+		info := tokenInfo(t, now)
+		if info.State == api.TokenValid && (strings.HasSuffix(info.By, "@"+host) || info.By == trust.RoleAgent+"/"+host) {
+			list = append(list, info)
+		}
+	}
+	return list
+}
+
+// deleteToken revokes a token, and returns its last state.
+func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
+	state, err := ta.raft.LinearizableState(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	id := r.PathValue("id")
+	if intent.CheckName(id) != nil { // do not echo the ID: the user may have passed a whole token, with its secret
+		return nil, api.Errorf(api.CodeInvalid, "revoke token: the id is not valid; ganglion token list shows the ids")
+	}
+	t, ok := state.Token(id)
+	if !ok {
+		return nil, api.Errorf(api.CodeNotFound, "revoke token %s: mesh %s has no such token (ganglion token list)", id, state.MeshName())
+	}
+	if _, err := commit(r, ta.raft, topology.Command{DropToken: &topology.DropToken{ID: id}}); err != nil {
+		return nil, err
+	}
+	return tokenInfo(t, time.Now()), nil
+}
+
+// verifyPresentedToken returns the stored token of a join or login, if the request has its secret and
+// it has not expired.
+func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time.Time) (topology.PutToken, error) {
+	t, ok := state.Token(req.TokenID)
+	switch {
+	case !ok || !req.Token().Verify(t.Hash):
+		return t, api.Errorf(api.CodeDenied,
+			"the token is not known in mesh %s, or was revoked or has expired; make one with ganglion token create", state.MeshName())
+	case t.Expired(now):
+		return t, api.Errorf(api.CodeDenied, "token %s expired at %s; make another with ganglion token create",
+			t.ID, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
+	}
+	return t, nil
+}
+
+// login exchanges an operator's token for a client certificate that names the token. The answer contains neither the
+// gossip key nor the addresses of members.
+func login(r *http.Request, raft *mesh.LocalRaftServer, state *topology.State, t topology.PutToken, csr []byte) (any, error) {
+	key, err := mesh.CSRID(csr)
+	if err != nil {
+		return nil, api.Errorf(api.CodeInvalid, "%v", err)
+	}
+	if why := t.WhyNotValidFor("", key); why != "" {
+		return nil, api.Errorf(api.CodeDenied, "%s", why)
+	}
+
+	authority := mesh.AuthorityIn(state)
+	cert, err := authority.Sign(csr, t.ID, trust.RoleToken)
+	if err != nil {
+		return nil, api.Errorf(api.CodeInvalid, "%v", err)
+	}
+	use := topology.Command{UseToken: &topology.UseToken{ID: t.ID, Key: key}, By: trust.RoleOperator + "/" + t.Terms.Operator}
+	if _, err := commit(r, raft, use); err != nil {
+		return nil, err
+	}
+	return trust.JoinResponse{MeshID: state.MeshID(), MeshName: state.MeshName(), Role: trust.RoleToken, Cert: cert, CA: authority.CertPEM}, nil
+}

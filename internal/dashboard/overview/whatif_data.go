@@ -1,0 +1,164 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+)
+
+// DataLoss is what the loss of hosts would do to the data of one copy.
+type DataLoss struct {
+	Copy string `json:"copy"`
+	Home string `json:"home"`
+	// HomeLost says that the host with the copy's data would be lost. If false, the copy would keep its data and lose only
+	// its last mirror.
+	HomeLost bool `json:"home_lost"`
+	// Holder is the host with the newest remaining mirror, or empty if none would remain. MayLoseMS is how many milliseconds
+	// of the latest writes that mirror may lack.
+	Holder    string    `json:"holder,omitempty"`
+	MayLoseMS int64     `json:"may_lose_ms,omitempty"`
+	Backup    time.Time `json:"backup,omitzero"`     // the point in time that the last backup would restore
+	StartsOn  string    `json:"starts_on,omitempty"` // where the copy would start by itself
+	Text      string    `json:"text"`
+	Command   string    `json:"command,omitempty"` // the command that would start the copy; shown after Text
+}
+
+// dataLosses lists the copies that would lose their home (the host with their data), and then those that would lose their
+// last mirror.
+func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]PredictedCopyOutcome, now time.Time) []DataLoss {
+	unavailableHosts := slices.Clone(lost)
+	for _, h := range p.Capacity {
+		if h.State == topology.CapacityLost {
+			unavailableHosts = append(unavailableHosts, h.Host)
+		}
+	}
+
+	var homes, mirrors []DataLoss
+	for _, st := range apps {
+		for _, d := range st.Data {
+			left, gone := mirrorsAfterHostLoss(d, lost, unavailableHosts)
+			switch {
+			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && countReadyOutsideHosts(st, lost...) >= st.Quorum.MinReady):
+				homes = append(homes, describeRedundantCopyLoss(st, d, p))
+			case slices.Contains(lost, d.Host):
+				homes = append(homes, describeDataHostLoss(d, left, gone, planned[d.Copy].To, p, now))
+			case len(gone) > 0 && left.Host == "":
+				text := fmt.Sprintf("%s %s of %s.", phrase.FormatHostList(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
+				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
+			}
+		}
+	}
+	return append(homes, mirrors...)
+}
+
+// mirrorsAfterHostLoss works out what the failure of some hosts would do to a copy's mirrors. It returns the newest complete
+// mirror that would survive, and the hosts whose mirrors would be lost. The unavailableHosts list must hold the failing
+// hosts plus those that are down already. A mirror on the copy's own host is ignored.
+func mirrorsAfterHostLoss(d topology.CopyData, failingHosts, unavailableHosts []string) (newest topology.HolderStatus, gone []string) {
+	if d.Mirror == nil {
+		return newest, nil
+	}
+	for _, h := range d.Mirror.Holders {
+		switch {
+		case h.Taken.IsZero() || h.Host == d.Host:
+		case slices.Contains(failingHosts, h.Host):
+			gone = append(gone, h.Host)
+		case !slices.Contains(unavailableHosts, h.Host) && h.Taken.After(newest.Taken):
+			newest = h
+		}
+	}
+	return newest, gone
+}
+
+// startFromMirrorCommand returns the CLI command that would start a copy from its mirror after the simulated failure. If the
+// chosen host would be drained, the command undrains it first.
+func startFromMirrorCommand(p topology.Preview, id, holder string) string {
+	host := cmp.Or(p.RecoverOn[id], holder)
+	move := phrase.FormatCommand("move", id, host, "--from-mirror")
+	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
+		return phrase.FormatCommand("undrain", host) + " && " + move
+	}
+	return move
+}
+
+// describeRedundantCopyLoss describes a copy that would lose its host but no data, because its peers or another app have the data too.
+func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview) DataLoss {
+	known := troubles.RemediesOf(st, d)
+	known.Host, known.Rejoins = p.RecoverOn[d.Copy], !d.Client
+	best := known.Ordered()[0]
+	return DataLoss{
+		Copy: d.Copy, Home: d.Host, HomeLost: true, Backup: lastBackup(d), Command: best.Command,
+		Text: d.Copy + " would wait for " + d.Host + ", and no write would be lost. To let it " + best.DescribeEffect() + ":",
+	}
+}
+
+// describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
+// automatically, or empty if it would not be.
+func describeDataHostLoss(
+	d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time,
+) DataLoss {
+	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
+	known := topology.Remedies{
+		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
+		Backup: !l.Backup.IsZero() && !d.Backup.Overwrites, BackupTaken: l.Backup,
+	}
+	if known.Mirror {
+		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(survivingMirror.Taken).Milliseconds())
+	}
+
+	if known.Mirror && (newHost != "" || known.Ordered()[0].Since.Equal(survivingMirror.Taken)) {
+		l.Text = d.Copy + " would lose up to " + formatRoundedUp(l.MayLoseMS) + " of writes. "
+		if l.StartsOn = newHost; newHost != "" {
+			l.Text += "It would start by itself on " + newHost + ", from its mirror, after lost_after."
+		} else {
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", startFromMirrorCommand(p, d.Copy, survivingMirror.Host)
+		}
+		return l
+	}
+
+	switch {
+	case known.Mirror:
+		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + survivingMirror.Host + " is older than its backup."
+	case d.Mirror == nil:
+		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
+	case len(lostHolders) > 0:
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " +
+			phrase.Plural(len(lostHolders), "mirror", "mirrors") + " on " + phrase.List(lostHolders) + "."
+	default:
+		l.Text = d.Copy + " has no mirror on another host that answers."
+	}
+
+	switch {
+	case d.Backup != nil && d.Backup.Overwrites:
+	case known.Backup:
+		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
+		l.Command = phrase.FormatCommand("backup", "restore", d.Copy)
+	case d.Backup != nil:
+		l.Text += " No backup of it in " + d.Backup.Target + " is known."
+	}
+	return l
+}
+
+func lastBackup(d topology.CopyData) time.Time {
+	if d.Backup == nil {
+		return time.Time{}
+	}
+	return d.Backup.Taken
+}
+
+// formatRoundedUp formats milliseconds in one unit, such as "40 s", rounded up.
+func formatRoundedUp(ms int64) string {
+	span, unit, name := time.Duration(ms)*time.Millisecond, time.Second, "s"
+	switch {
+	case span > 2*time.Hour:
+		unit, name = time.Hour, "h"
+	case span > 2*time.Minute:
+		unit, name = time.Minute, "min"
+	}
+	return fmt.Sprint(int64((span+unit-1)/unit), " ", name)
+}

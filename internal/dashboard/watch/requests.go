@@ -1,0 +1,140 @@
+package watch
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
+)
+
+// WhatIf asks the leader what the loss of hosts would do. It changes nothing.
+func WhatIf(ctx context.Context, mesh *client.Client, hosts []string) (overview.WhatIf, error) {
+	apps, err := mesh.Apps(ctx)
+	if err != nil {
+		return overview.WhatIf{}, err
+	}
+	return simulateHostLoss(ctx, mesh, apps, hosts)
+}
+
+func simulateHostLoss(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	p, err := mesh.Plan(ctx, client.Declaration{}, client.WhatIf{Lose: hosts})
+	if err != nil {
+		return overview.WhatIf{}, err
+	}
+	return overview.DescribeHostLoss(apps, hosts, p, time.Now()), nil
+}
+
+// DescribeStatus reads the current state and describes an app, a copy or a host in sentences. causes are the events that led to that
+// state. It returns nil if the state cannot be read.
+func DescribeStatus(ctx context.Context, mesh *client.Client, target string, causes []events.Event) []string {
+	in := overview.Input{History: overview.NewHistory()}
+	leaderCtx, cancel := context.WithTimeout(ctx, slowReadAfter)
+	defer cancel()
+	var err error
+
+	reads := mesh.Stale()
+	if in.Apps, _, err = reads.Apps(leaderCtx, ""); reads.Leaderless != nil {
+		in.Fault = &troubles.Fault{NoLeader: true, Leaderless: reads.Leaderless}
+		in.Hosts, err = reads.Hosts(ctx)
+	} else if err == nil {
+		in.Mesh, _ = mesh.Mesh(ctx) // ignore an error: the result is needed only to suggest a remedy
+		in.Hosts, err = mesh.Hosts(ctx)
+	} else if leaderCtx.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
+		in.Fault = &troubles.Fault{NoLeader: true}
+		in.Hosts, err = mesh.Local().Hosts(ctx)
+	}
+	if err != nil {
+		return nil
+	}
+
+	// The events passed in say nothing about healthy copies. Fetch those of the last restarted copy too, so that its restart
+	// can be explained.
+	if id := lastRestartedCopy(in.Apps, target); id != "" {
+		more, _ := mesh.Why(ctx, id)
+		causes = slices.Concat(causes, more.Events)
+	}
+	for _, e := range slices.SortedStableFunc(slices.Values(causes), func(a, b events.Event) int { return a.Time.Compare(b.Time) }) {
+		in.History.Add(e)
+	}
+	return overview.DescribeStatus(in, target, time.Now())
+}
+
+// lastRestartedCopy returns the id of an app's most recently restarted copy or, if none has restarted, of the most recently
+// started one. It returns "" unless the app is steady.
+func lastRestartedCopy(apps []topology.AppStatus, app string) string {
+	for _, st := range apps {
+		if st.App == app && st.State == topology.AppSteady && len(st.Copies) > 0 {
+			return slices.MaxFunc(st.Copies, func(a, b topology.CopyStatus) int {
+				return cmp.Or(min(a.Restarts, 1)-min(b.Restarts, 1), a.Since.Compare(b.Since))
+			}).ID
+		}
+	}
+	return ""
+}
+
+// Why returns the events that led to the state of an app, a copy such as "web/2", or a host.
+// Each cause stands before its effect.
+func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.EventSummary, error) {
+	why, err := mesh.Why(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	lines := make([]overview.EventSummary, len(why.Events))
+	for i, e := range why.Events {
+		lines[i] = overview.NewEventSummary(e)
+	}
+	return lines, nil
+}
+
+// PostAction sends the POST of an overview.Action, and decodes the answer into out unless that is nil.
+func PostAction(ctx context.Context, mesh *client.Client, path string, body, out any) error {
+	agent, err := mesh.API()
+	if err != nil {
+		return err
+	}
+	return agent.PostOnce(ctx, path, rand.Text(), body, out)
+}
+
+// maxOutputLine bounds the bytes of one OutputLine.
+const maxOutputLine = 2000
+
+// OutputLine is one line that a copy wrote, without control characters.
+type OutputLine struct {
+	Copy  string `json:"copy"`
+	Text  string `json:"text"`
+	Error bool   `json:"error,omitempty"` // Text is the reason why the output cannot be read
+
+	start int // which start of the copy wrote the line
+}
+
+// Output passes the output of an app or a copy to yield, until yield returns false.
+func Output(ctx context.Context, mesh *client.Client, target string, query client.LogOptions, yield func([]OutputLine) bool) error {
+	for chunk, err := range mesh.Logs(ctx, target, query) {
+		if err != nil {
+			return err
+		}
+		var lines []OutputLine
+		for text := range strings.Lines(chunk.Data + chunk.Error) {
+			if len(text) > maxOutputLine {
+				text = text[:maxOutputLine] + "…"
+			}
+			lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(text), chunk.Error != "", chunk.Start})
+		}
+		if len(lines) > 0 && !yield(lines) {
+			break
+		}
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package backups
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+)
+
+func provedApp(verify intent.Verify) intent.App {
+	db := savedApp("db", "a", intent.Keep{Last: 1})
+	db.Volumes["data"].Backup.Verify = &verify
+	return db
+}
+
+// beginProof starts a proof of db/0, and returns the function that ends it.
+func beginProof(w *statetest.World) (end func(topology.ProofResult)) {
+	id := w.Apply(topology.Command{BeginOneOff: &topology.OneOff{App: "db", Host: "h1", Proof: true}}).Revision
+	return func(result topology.ProofResult) {
+		w.Must(topology.Command{EndOneOff: &topology.EndOneOff{ID: id, Host: "h1", Result: &result}})
+	}
+}
+
+func TestRetentionKeepsTheLastVerifiedBackup(t *testing.T) {
+	w := targetWorld(t, provedApp(intent.Verify{Command: []string{"true"}}))
+	w.Enrol("h1")
+	w.Must(topology.Command{BeginOneOff: &topology.OneOff{App: "db", Host: "h1"}}) // gives the copy a home
+	var list []restic.Snapshot
+	for n := range 5 {
+		list = append(list, snapshotOf(w.State, "main", "db/0", n))
+	}
+	expect := func(when, wantRemoved, wantFailed string) {
+		t.Helper()
+		var removed, failed []string
+		for _, s := range expiredSnapshots(w.State, "a", list, now) {
+			removed = append(removed, s.ID)
+		}
+		for _, b := range snapshotsToBackups(w.State, "a", list) {
+			if b.ProofFailed {
+				failed = append(failed, b.ID)
+			}
+		}
+		if fmt.Sprint(removed) != wantRemoved || fmt.Sprint(failed) != wantFailed {
+			t.Errorf("%s: %v are removed and %v have failed, want %s and %s", when, removed, failed, wantRemoved, wantFailed)
+		}
+	}
+
+	expect("without a proof", "[0 1 2 3]", "[]")
+	beginProof(w)(topology.ProofResult{Snapshot: "1"})
+	expect("after a pass", "[0 2 3]", "[]")
+	end := beginProof(w)
+	expect("during a proof", "[0]", "[]")
+	end(topology.ProofResult{Snapshot: "2", Why: "no rows"})
+	expect("after a failure", "[0 2 3]", "[2]")
+	beginProof(w)(topology.ProofResult{Snapshot: "2", FilesOnly: "the host cannot isolate it"})
+	expect("after a proof without its command", "[0 2 3]", "[2]")
+
+	saved := w.State.ToRestoreCommand()
+	w.Must(topology.Command{DeleteApp: &topology.DeleteApp{Name: "db"}})
+	w.Must(topology.Command{Restore: new(saved.WithoutObsoletePlacements(w.State, topology.Observations{}))})
+	expect("after a restore of the mesh", "[0 2 3]", "[2]")
+
+	beginProof(w)(topology.ProofResult{Snapshot: "2"})
+	expect("after the next pass", "[0 1 3]", "[]")
+}
+
+func TestVerifyCommandOnFilesRequiresMeshLevel10(t *testing.T) {
+	state := statetest.NewWorld(t).State
+	for _, filesOnly := range []bool{false, true} {
+		db := provedApp(intent.Verify{Command: []string{"true"}, FilesOnly: filesOnly})
+		put := state.FillInComputedFields(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{db}}}})
+		err := topology.ThisRelease().CheckCommand(put, topology.RepairLevel)
+		if errors.As(err, new(*topology.FeatureTooNewError)) != filesOnly {
+			t.Errorf("files_only = %t at level 9: %v", filesOnly, err)
+		}
+	}
+}
+
+func TestRetentionKeepsTheDumpTakenBeforeARestore(t *testing.T) {
+	db := savedApp("db", "a", intent.Keep{Last: 1})
+	db.Volumes["data"].Backup.Dump = &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}
+	db.Ports = map[string]intent.Port{"pg": {Peers: true}, "primary": {Of: "pg"}}
+	db.Checks = []intent.Check{{Type: intent.CheckTCP, Port: "pg", Selects: "primary"}}
+	w := targetWorld(t, db)
+	w.Enrol("h1")
+	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
+
+	var list []restic.Snapshot
+	for n := range 6 {
+		list = append(list, snapshotOf(w.State, "main", "db/0", n))
+	}
+	loaded := list[2].Taken.Add(time.Second / 2)
+	w.Must(topology.Command{At: loaded.UnixMilli(), BeginOneOff: &topology.OneOff{App: "db", Host: "h1", Load: topology.Load{Target: "a", Snapshot: "0"}}})
+
+	for days, want := range map[time.Duration]string{6: "[0 1 4]", 8: "[0 1 2 3 4]"} {
+		var removed []string
+		for _, s := range expiredSnapshots(w.State, "a", list, loaded.Add(days*24*time.Hour)) {
+			removed = append(removed, s.ID)
+		}
+		if fmt.Sprint(removed) != want {
+			t.Errorf("after %d days, %v are removed, want %s", days, removed, want)
+		}
+	}
+}

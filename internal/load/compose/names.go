@@ -1,0 +1,154 @@
+package compose
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+)
+
+// AppSetNameForProject returns the name under which a project's apps are applied together: the project's name, shortened if it is too
+// long.
+func AppSetNameForProject(project string) string {
+	if len(project) > intent.MaxName {
+		return withHashSuffix(project, project)
+	}
+	return project
+}
+
+var notInNames = lazyregexp.New(`[^a-z0-9]+`)
+
+// sanitizeName reduces text to the characters that ganglion allows in names. The result may be empty or too long.
+func sanitizeName(text string) string {
+	return strings.Trim(notInNames().ReplaceAllString(strings.ToLower(text), "-"), "-")
+}
+
+// withHashSuffix appends a short hash to a base name, as in shop-db-3fa9c1. The base is sanitized and shortened so that the
+// result is a valid name.
+func withHashSuffix(base, hashInput string) string {
+	sum := sha256.Sum256([]byte(hashInput))
+	base = sanitizeName(base)
+	return strings.Trim(base[:min(len(base), intent.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
+}
+
+// uniqueValidName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
+// without valid characters.
+func uniqueValidName(name, fallback string, taken func(string) bool) string {
+	base := notInNames().ReplaceAllString(strings.ToLower(name), "-")
+	base = cmp.Or(strings.Trim(base[:min(len(base), intent.MaxName-5)], "-"), fallback)
+	name = base
+	for n := 2; taken(name); n++ {
+		name = base + "-" + strconv.Itoa(n)
+	}
+	return name
+}
+
+// meshWideName returns the name in the mesh for an app or a secret of the project: PROJECT-NAME. If that name is taken
+// or invalid, it appends a hash.
+func (p *project) meshWideName(name string, taken func(string) bool) string {
+	full := sanitizeName(p.Set + "-" + name)
+	if intent.CheckName(full) == nil && !taken(full) {
+		return full
+	}
+	for identity := p.Set + "/" + name; ; identity += "/" {
+		if other := withHashSuffix(full, identity); !taken(other) {
+			return other
+		}
+	}
+}
+
+// createServices creates the conversion state of each Compose service, and names its app. An app that is already deployed
+// keeps its name.
+func (p *project) createServices(list []*model.Node) {
+	earlier, taken := legacyAppNames(list), map[string]bool{}
+	unmatched := map[string]intent.App{} // the project's deployed apps, by service name; a legacy app has the key "/APP"
+	for _, d := range p.Apps {
+		if taken[d.Spec.Name] = true; d.Set == p.Set {
+			unmatched[cmp.Or(d.Spec.Service, "/"+d.Spec.Name)] = d.Spec
+		}
+	}
+
+	// Match each service with its deployed app.
+	for _, n := range list {
+		s := &service{project: p, source: n, portLines: map[string]model.Pos{}}
+		for _, key := range []string{n.Key, "/" + earlier[n.Key]} {
+			if a, ok := unmatched[key]; ok && s.deployed.Name == "" {
+				s.deployed = a
+				delete(unmatched, key)
+			}
+		}
+		p.services, p.serviceByName[n.Key] = append(p.services, s), s
+		p.addHostname(n.Key, s)
+	}
+
+	// Set aside the apps of services in inactive profiles. Any deployed app still without a service then belongs to one that
+	// was removed or renamed.
+	for _, n := range p.model.Inactive {
+		delete(unmatched, n.Key)
+	}
+
+	for _, s := range p.services {
+		s.app = intent.App{Name: earlier[s.source.Key], Run: intent.Run{Image: blankImage}}
+		if p.Earlier {
+			continue
+		}
+		former := s.adoptAppOfRenamedService(unmatched)
+		if s.app.Name = s.deployed.Name; s.app.Name == "" {
+			s.app.Name = p.meshWideName(s.source.Key, func(name string) bool { return taken[name] })
+		}
+		taken[s.app.Name] = true
+		s.updateAppOrReportKey(s.source.Pos, "name", func(a *intent.App) { a.Service = s.source.Key })
+		if former != "" {
+			s.note(s.source.Pos, "service %s has the volume of the former service %s, so it takes over that app with its data", quote(s.source.Key), former)
+		}
+	}
+}
+
+// adoptAppOfRenamedService detects that a service was renamed, and returns its former name, or "". If a new service mounts a named
+// volume of a removed service, it takes over that service's app, because in Compose a volume outlives a rename.
+func (s *service) adoptAppOfRenamedService(orphans map[string]intent.App) (former string) {
+	if s.deployed.Name != "" {
+		return ""
+	}
+
+	var found []string
+	for key, a := range orphans {
+		if a.Service != "" && slices.ContainsFunc(s.source.Get("volumes").All(), func(m *model.Node) bool {
+			name := sanitizeName(m.Get("source").String())
+			v, ok := a.Volumes[name]
+			hasData := v.From == "" || s.project.isVolumeOfPreviousApp(name, v)
+			return ok && m.Get("type").String() == kindVolume && hasData && v.Path == cleanPath(m.Get("target").String())
+		}) {
+			found = append(found, key)
+		}
+	}
+
+	if len(found) != 1 {
+		return ""
+	}
+	s.deployed = orphans[found[0]]
+	delete(orphans, found[0])
+	return found[0]
+}
+
+// legacyAppNames returns the name that earlier releases gave the app of each service.
+func legacyAppNames(list []*model.Node) map[string]string {
+	names, taken := map[string]string{}, map[string]bool{}
+	for _, n := range list {
+		taken[n.Key] = true
+	}
+	for _, n := range list {
+		name := n.Key
+		if intent.CheckName(name) != nil {
+			name = uniqueValidName(name, "app", func(name string) bool { return taken[name] })
+		}
+		names[n.Key], taken[name] = name, true
+	}
+	return names
+}

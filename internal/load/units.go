@@ -1,0 +1,72 @@
+package load
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/load/units"
+)
+
+// WriteAsHCL converts units of systemd, and writes them as HCL. It passes any other input to WriteComposeAsHCL.
+func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error {
+	first, err := l.readUnitFile(path)
+	if path == "-" {
+		l.Stdin = bytes.NewReader(first.Text)
+	}
+	switch {
+	case path == "-" && err == nil && len(bytes.TrimSpace(first.Text)) == 0:
+		return api.Invalidf("convert: standard input is empty; give it the output of systemctl cat UNIT")
+	case errors.Is(err, fs.ErrNotExist) && !HasComposeFileName(path):
+		return api.Invalidf("convert: %w; for an installed unit, run: systemctl cat %s | ganglion convert -", err, textfile.QuoteArgForMessage(filepath.Base(path)))
+	case IsDir(path) || !units.IsUnit(path, first.Text) || isCompose(first.Text):
+		return l.WriteComposeAsHCL(out, path, showPasswords)
+	case l.Project.firstSetFlag() != "":
+		return api.Invalidf("convert: %s is for Compose projects; leave it out", l.Project.firstSetFlag())
+	}
+
+	files := []units.File{first}
+	for i := 0; i < len(l.Project.Files) && err == nil; i++ {
+		var next units.File
+		next, err = l.readUnitFile(l.Project.Files[i])
+		files = append(files, next)
+	}
+	var result units.Result
+	if err == nil {
+		result, err = units.Convert(files, units.ThisMachine(), showPasswords)
+	}
+	if err != nil {
+		return api.Invalidf("convert: %w", err)
+	}
+
+	for _, note := range result.Notes {
+		l.Note(note.String())
+	}
+	if _, err := out.Write(result.HCL); err != nil {
+		return fmt.Errorf("convert: %w", err)
+	}
+	return nil
+}
+
+// readUnitFile reads a file up to one byte over the limit of a unit, so that the converter can detect excess.
+func (l Loader) readUnitFile(path string) (f units.File, err error) {
+	if path == "-" {
+		f.Text, err = io.ReadAll(io.LimitReader(l.Stdin, units.MaxFile+1))
+		return f, err
+	}
+	if f.Text, err = readUpTo(path, units.MaxFile+1); err == nil {
+		f.Path, err = filepath.Abs(path)
+	}
+	return f, err
+}
+
+// unitFileError returns the error for a unit of systemd that was given as a declaration.
+func unitFileError(path string) error {
+	arg := textfile.QuoteArgForMessage(path)
+	return api.Invalidf("read intents %s: it is a unit of systemd; turn it into HCL first: ganglion convert %[1]s > apps.hcl", arg)
+}

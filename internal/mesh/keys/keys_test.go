@@ -1,0 +1,105 @@
+package keys
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
+)
+
+type reports map[string]*api.KeysReport
+
+func (r reports) Of(host string, _ time.Time) mesh.LastReport {
+	keys, ok := r[host]
+	if !ok {
+		return mesh.LastReport{}
+	}
+	return mesh.NewLastReport(api.Report{HostID: host, Keys: keys}, 0, 0)
+}
+
+// installing returns a mesh of the hosts a, b and c in the first phase of a rotation.
+func installing(t *testing.T) *topology.State {
+	state := topology.New()
+	for i, c := range []topology.Command{
+		{Found: &topology.InitializeMesh{MeshID: "m", Name: "main", GossipKey: []byte("first")}},
+		{EnrolHost: &topology.EnrolHost{Name: "a", ID: "a"}},
+		{EnrolHost: &topology.EnrolHost{Name: "b", ID: "b"}},
+		{EnrolHost: &topology.EnrolHost{Name: "c", ID: "c"}},
+		{RotateGossip: &topology.RotateGossipKey{Key: make([]byte, topology.GossipKeyBytes)}},
+	} {
+		var res topology.Result
+		if state, res = state.Apply(uint64(i+1), c); res.Err != nil {
+			t.Fatal(res.Err)
+		}
+	}
+	return state
+}
+
+func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
+	has, lacks := &api.KeysReport{GossipStep: 1}, &api.KeysReport{}
+	c := func(status gossip.Status, level string) []gossip.Member {
+		return []gossip.Member{{Name: "c", Status: status, Tags: map[string]string{mesh.TagLevel: level}}}
+	}
+	for _, x := range []struct {
+		name    string
+		members []gossip.Member
+		reports reports
+		waiting string
+		refused bool
+	}{
+		{"all have it", nil, reports{"a": has, "b": has, "c": has}, "", false},
+		{"one is away", c(gossip.StatusFailed, "5"), reports{"a": has, "b": has}, "", false},
+		{"one reports and lacks it", c(gossip.StatusFailed, "5"), reports{"a": has, "b": has, "c": lacks}, "no confirmation from c", false},
+		{"one gossips and has not reported", c(gossip.StatusAlive, "5"), reports{"a": has, "b": has}, "no confirmation from c", false},
+		{"most are away", nil, reports{"a": has}, "only 1 of 3 hosts", false},
+		{"an earlier release gossips", c(gossip.StatusAlive, "4"), reports{"a": has, "b": has}, "no confirmation from c (upgrade", true},
+		{"an earlier release reports", nil, reports{"a": has, "b": has, "c": nil}, "no confirmation from c (upgrade", true},
+		{"an earlier release is away", c(gossip.StatusFailed, ""), reports{"a": has, "b": has}, "", false},
+	} {
+		st := Status(installing(t), x.members, x.reports, time.Now())
+		if !strings.HasPrefix(st.Waiting, x.waiting) || (st.Waiting == "") != (x.waiting == "") {
+			t.Errorf("%s: waits for %q, want %q", x.name, st.Waiting, x.waiting)
+		}
+		if err := CheckHostsSupportRotation(st); x.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "runs on c;") {
+			t.Errorf("%s: %v; refused: want %t", x.name, err, x.refused)
+		}
+	}
+}
+
+func TestGossipKeysAreHandedOutOnlyIfHostRemovalsAreKnown(t *testing.T) {
+	state, own := installing(t), trust.GossipKeys{Step: 4}
+	for _, c := range []struct {
+		name            string
+		enrolled, leads bool
+		held            topology.HostAssignments
+		step            uint64 // 0: no keys
+	}{
+		{"the assignments are as new as the own keys", false, false, topology.HostAssignments{GossipStep: 4}, 4},
+		{"the assignments are older", false, false, topology.HostAssignments{GossipStep: 3}, 0},
+		{"only the state knows the host", true, false, topology.HostAssignments{GossipStep: 3}, 1},
+		{"removals were forgotten", false, false, topology.HostAssignments{GossipStep: 4, Revoked: make([]string, topology.MaxRevoked)}, 0},
+		{"the log of the leader is from a backup", true, true, topology.HostAssignments{GossipStep: 4}, 1},
+	} {
+		if got := gossipKeysFor(c.enrolled, c.leads, state, own, c.held); (got == nil) != (c.step == 0) || got != nil && got.Step != c.step {
+			t.Errorf("%s: got %v, want step %d", c.name, got, c.step)
+		}
+	}
+}
+
+func TestOverloadedHostAsksFewerHostsForKeys(t *testing.T) {
+	for slowdown, want := range map[int]int{1: 12, 4: 3, 16: 1} {
+		q := &addrQueue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
+		asked := 0
+		for _, ok := q.next(); ok; _, ok = q.next() {
+			asked++
+		}
+		if asked != want {
+			t.Errorf("slowdown %d: asked %d hosts, want %d", slowdown, asked, want)
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+)
+
+// HostReports holds the last report of each host at the leader.
+type HostReports interface {
+	Of(host string, now time.Time) mesh.LastReport
+}
+
+// Status returns the keys of each host as the leader sees them, and the reason why a rotation waits.
+func Status(state *topology.State, members []gossip.Member, reports HostReports, now time.Time) api.KeyStatus {
+	rotation, gossiped := state.Trust().Rotation, mesh.ByName(members)
+	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
+	for _, h := range state.Hosts() {
+		m := gossiped[h.Name]
+		last := reports.Of(h.Name, now)
+		r, reported := last.LastKnown()
+		_, current := last.Current()
+		reported = reported && r.HostID == h.ID
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
+		one := api.HostKeys{
+			Host:           h.Name,
+			Away:           m.Status != gossip.StatusAlive && (!reported || !current),
+			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < topology.AccessLevel,
+			Current:        rotation.Step == 0,
+		}
+		if reported && r.Keys != nil {
+			one.Current, one.CertificateEnds = r.Keys.GossipStep == rotation.Step, time.Unix(r.Keys.CertificateEnds, 0).UTC()
+		}
+		st.Hosts = append(st.Hosts, one)
+	}
+	st.Waiting = rotationWaitReason(st)
+	return st
+}
+
+// rotationWaitReason returns why the current phase of a gossip key rotation is not complete, or "" if it is. Every reachable
+// host must confirm the phase, and so must at least half of all hosts. The second rule keeps a leader from advancing while
+// it sees only a few hosts, as after a restart or in a network partition.
+func rotationWaitReason(st api.KeyStatus) string {
+	var lacking []string
+	current := 0
+	for _, h := range st.Hosts {
+		switch {
+		case h.Current:
+			current++
+		case h.Away:
+		case h.EarlierRelease && st.Phase != topology.GossipSteady:
+			lacking = append(lacking, h.Host+" (upgrade or remove it)")
+		case !h.EarlierRelease:
+			lacking = append(lacking, h.Host)
+		}
+	}
+
+	switch {
+	case len(lacking) > 0:
+		return "no confirmation from " + listHosts(lacking)
+	case 2*current < len(st.Hosts) && st.Phase != topology.GossipSteady:
+		return fmt.Sprintf("only %d of %d hosts have confirmed, and half are needed: start or remove the hosts that are away", current, len(st.Hosts))
+	}
+	return ""
+}
+
+// listHosts joins the names of the first hosts, and counts the rest.
+func listHosts(hosts []string) string {
+	const most = 10
+	if len(hosts) <= most {
+		return strings.Join(hosts, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(hosts[:most], ", "), len(hosts)-most)
+}
+
+// CheckHostsSupportRotation returns an error if a running host's release is too old to change its gossip key. A rotation would cut that
+// host off.
+func CheckHostsSupportRotation(st api.KeyStatus) error {
+	var old []string
+	for _, h := range st.Hosts {
+		if h.EarlierRelease && !h.Away {
+			old = append(old, h.Host)
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	return api.Errorf(api.CodeRejected,
+		"rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
+}
+
+// AdvanceKeyRotation ends the present phase of a rotation if it is complete. The leader calls it after each
+// decision; without a rotation it does nothing.
+func AdvanceKeyRotation(ctx context.Context, node *consensus.Node, pool *gossip.Pool, reports HostReports) error {
+	state := node.State()
+	rotation := state.Trust().Rotation
+	if rotation.Phase() == topology.GossipSteady || Status(state, pool.Members(), reports, time.Now()).Waiting != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	res, err := node.Apply(ctx, topology.Command{RotateGossip: &topology.RotateGossipKey{After: rotation.Step}})
+	if err == nil && res.Err != nil {
+		return res.Err
+	}
+	return err
+}
