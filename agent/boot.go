@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/workload/process"
 )
@@ -64,7 +65,7 @@ func (d *rebootDetector) recordBoot(log *eventLog, assigned topology.HostAssignm
 			booted.SilentMS = max(0, time.Since(e.Time).Milliseconds())
 			return false
 		})
-		e := log.record(events.New(events.HostSubject(assigned.Host), booted).With("", assigned.Index))
+		e := log.record(eventlog.New(eventlog.HostSubject(assigned.Host), booted).With("", assigned.Index))
 		for _, a := range assigned.Assignments {
 			d.bootEventIDs.Store(copyStartedByBoot{a.Placement.Key(), a.Placement.Generation}, e.ID)
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -83,7 +83,7 @@ type Config struct {
 	// NATSStream keeps events in a JetStream stream. The stream is on the voters, or on the external servers if the NATS
 	// field lists any.
 	NATSStream       bool
-	NATSStreamBounds events.StreamBounds
+	NATSStreamBounds eventlog.StreamBounds
 
 	ArtifactCache int64 // size limit of the package cache in bytes, apart from needed packages; default 10 GiB
 	ArtifactRate  int64 // bytes a second at which packages are fetched; 0: unbounded

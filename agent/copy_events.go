@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -66,7 +67,7 @@ func (c *copyEventRecorder) writeRunMarker(e copies.Event) {
 // then calls the returned function to notify the publishers and the reflexes.
 func (c *copyEventRecorder) recordCopyEvent(e copies.Event) (id string, notifyListeners func()) {
 	c.writeRunMarker(e)
-	d := events.New(events.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
+	d := eventlog.New(eventlog.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
 	chain, act := c.reflexes.RecentActionOnCopy(e.Copy)
 	d = d.With(cmp.Or(e.Cause, act, c.causingEventID(e)), c.assignments.Current().Index).Along(chain)
 	recorded, err := c.events.recorder.AppendQuietly(d)

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -32,14 +33,14 @@ func (m *meshMember) newDiskSpaceMonitor() *diskwatch.DiskMonitor {
 // the state that could not be written.
 func (m *meshMember) diskStateChanged(c diskwatch.DiskStateChange) {
 	m.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
-	subject := events.HostSubject(m.self.Name)
+	subject := eventlog.HostSubject(m.self.Name)
 	if c.Why != "" {
 		m.warnings.Set(troubles.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
-		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
+		m.events.emit(eventlog.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
 		return
 	}
 	m.warnings.Set(troubles.HostDisk, diskNote, "")
-	m.events.emit(events.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
+	m.events.emit(eventlog.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
 	if err := m.copies.SaveLocallyStoppedCopies(); err != nil {
 		m.log.Warn("save local state after the disk recovered", "error", err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -34,7 +35,7 @@ func (h *host) follow(t *testing.T, q url.Values) <-chan int64 {
 }
 
 func (h *host) mark(n int64) {
-	h.agent.member.Load().events.emit(events.New(events.HostSubject("h2"), events.HostDrained{TookMS: n}))
+	h.agent.member.Load().events.emit(eventlog.New(eventlog.HostSubject("h2"), events.HostDrained{TookMS: n}))
 }
 
 func TestEventFollowerMissesNothingAcrossAReconnect(t *testing.T) {

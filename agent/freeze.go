@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
@@ -61,16 +62,16 @@ func (m *meshMember) watchFreezeRequest(ctx context.Context, onRequest func()) e
 
 // freezeChanged records a freeze or a thaw, and notifies the copies and the reflexes.
 func (m *meshMember) freezeChanged(before, after *freeze.State) {
-	subject := events.FreezeSubject(m.self.Name)
+	subject := eventlog.FreezeSubject(m.self.Name)
 	switch {
 	case after.Frozen():
 		m.log.Warn("frozen: no automatic action", "epoch", after.Epoch, "hard", after.AreAnyRestartsFrozen(), "apps", after.Apps(), "by", after.By)
-		m.events.emit(events.New(subject, events.FreezeFrozen{
+		m.events.emit(eventlog.New(subject, events.FreezeFrozen{
 			Epoch: after.Epoch, Hard: after.AreAnyRestartsFrozen(), Apps: after.Apps(), By: after.By, User: after.User,
 		}))
 	case before.Frozen():
 		m.log.Info("thawed", "epoch", after.Thawed, "by", after.By)
-		m.events.emit(events.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By, User: after.User}))
+		m.events.emit(eventlog.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By, User: after.User}))
 	}
 	if m.copies != nil {
 		m.copies.NotifyFreezeChanged()

@@ -22,7 +22,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
@@ -31,6 +30,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/proofs"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
 	"github.com/ganglion-mesh/ganglion/internal/ingress"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
@@ -132,9 +132,9 @@ type meshMember struct {
 
 	// The events of this host.
 	events    *eventLog
-	publisher *events.Publisher
+	publisher *eventlog.Publisher
 	nats      *natsserver.Manager
-	stream    *events.Stream // JetStream stream of events; nil if nats_stream is off
+	stream    *eventlog.Stream // JetStream stream of events; nil if nats_stream is off
 
 	// The control plane: the leader's loop, the background services around it, and the API server.
 	leader   *leader.Leader
@@ -168,7 +168,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 		}
 	}()
 	m.events = &eventLog{log: m.log, diskMonitor: m.newDiskSpaceMonitor()}
-	m.events.recorder, err = events.OpenRecorder(events.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
+	m.events.recorder, err = eventlog.OpenRecorder(eventlog.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +190,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	opened.add(m.services.Close)
 
 	m.buildAPIServer()
-	m.publisher, err = events.NewPublisher(events.PublisherConfig{
+	m.publisher, err = eventlog.NewPublisher(eventlog.PublisherConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
 		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.warnings.Set(troubles.HostEvents, "events", note) },
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -47,11 +48,11 @@ func (ms *metricsServer) observeCommit(took time.Duration) {
 }
 
 // countReflexEvents wraps record, so that the events of reflexes are also counted in the metrics.
-func (ms *metricsServer) countReflexEvents(record func(events.Draft) events.Event) func(events.Draft) events.Event {
+func (ms *metricsServer) countReflexEvents(record func(eventlog.Draft) events.Event) func(eventlog.Draft) events.Event {
 	if ms == nil {
 		return record
 	}
-	return func(d events.Draft) events.Event {
+	return func(d eventlog.Draft) events.Event {
 		ms.exporter.ReflexEvent(d)
 		return record(d)
 	}

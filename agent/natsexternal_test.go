@@ -23,6 +23,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -107,16 +108,16 @@ func TestExternalNATSWithPrivateCAAndCredentials(t *testing.T) {
 	if err := cfg.checkNATS(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := events.OpenRecorder(events.RecorderConfig{Dir: t.TempDir(), Host: "h1"})
+	r, err := eventlog.OpenRecorder(eventlog.RecorderConfig{Dir: t.TempDir(), Host: "h1"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	p, err := events.NewPublisher(events.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&meshMember{cfg: cfg}).natsUpstream()})
+	p, err := eventlog.NewPublisher(eventlog.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&meshMember{cfg: cfg}).natsUpstream()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Append(events.New(events.HostSubject("h1"), events.HostPaused{GapMS: 1})); err != nil {
+	if _, err := r.Append(eventlog.New(eventlog.HostSubject("h1"), events.HostPaused{GapMS: 1})); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Sync(); err != nil {

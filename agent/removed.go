@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -25,7 +26,7 @@ func (m *meshMember) emitCopyDataRemoved(e removed.Entry) {
 	until := e.Until.UTC().Format(time.RFC3339)
 	m.log.Info("data was moved aside", "app", e.App, "copy", e.Part, "path", e.Path, "until", until)
 	if id, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil {
-		m.events.emit(events.New(events.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataRemoved{Path: e.Path, Until: until}))
+		m.events.emit(eventlog.New(eventlog.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataRemoved{Path: e.Path, Until: until}))
 	}
 }
 
@@ -44,7 +45,7 @@ func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
 			Superseded: func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntrySuperseded(ctx, e) },
 			Deleted: func(e removed.Entry, early bool) {
 				if id, ok := volumes.CopyOfTrashEntry(e); ok && m != nil {
-					m.events.emit(events.New(events.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataDeleted{Path: e.Path, Early: early}))
+					m.events.emit(eventlog.New(eventlog.AppSubject(id.App, strconv.Itoa(id.N)), events.AppDataDeleted{Path: e.Path, Early: early}))
 				}
 			},
 		}.Run()

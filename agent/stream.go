@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -52,7 +52,7 @@ func (m *meshMember) openEventStream() (err error) {
 		upstream = m.nats.RestrictToJetStreamServers(upstream)
 	}
 	m.tags.Set(mesh.TagStream, "1")
-	m.stream, err = events.NewStream(events.StreamConfig{
+	m.stream, err = eventlog.NewStream(eventlog.StreamConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Upstream: upstream, External: external, Bounds: m.cfg.NATSStreamBounds, Logger: m.log,
 	})
 	return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -84,7 +85,7 @@ func (m *meshMember) newFailingAppWatch() *errorrate.ErrorRateMonitor {
 		},
 		Changed: make(chan struct{}, 1), Read: m.readIngressTraffic, Found: func() { wakeup.Send(m.reportNow) },
 		WithoutCopy: m.ingress.AppsWithoutCopy,
-		Record: func(d events.Draft) events.Event {
+		Record: func(d eventlog.Draft) events.Event {
 			d.Revision = m.assignments.Current().Index
 			return m.events.record(d)
 		},

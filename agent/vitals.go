@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -24,7 +25,7 @@ func (m *meshMember) shareVitals(ctx context.Context) error {
 
 		if time.Since(emitted) >= vitalsEventEvery {
 			emitted = time.Now()
-			m.events.emit(events.New(events.HostSubject(m.self.Name), events.HostVitals{
+			m.events.emit(eventlog.New(eventlog.HostSubject(m.self.Name), events.HostVitals{
 				CPU: max(v.CPU, 0), Memory: max(v.Memory, 0), Disk: max(v.Disk, 0), Pressure: max(v.Pressure, 0),
 				Copies: len(m.copies.Reports()),
 			}))
@@ -36,7 +37,7 @@ func (m *meshMember) shareVitals(ctx context.Context) error {
 			return nil
 		}
 		if now := bootclock.Now(); now-before >= interval+minPauseGap {
-			m.events.emit(events.New(events.HostSubject(m.self.Name), events.HostPaused{GapMS: (now - before - interval).Milliseconds()}))
+			m.events.emit(eventlog.New(eventlog.HostSubject(m.self.Name), events.HostPaused{GapMS: (now - before - interval).Milliseconds()}))
 		}
 	}
 }

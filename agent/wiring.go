@@ -16,11 +16,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -287,9 +287,9 @@ func (m *meshMember) housekeeper() *housekeeper {
 const deferEventsAtSlowdown = 8
 
 // natsUpstream returns the NATS servers of the mesh.
-func (m *meshMember) natsUpstream() events.Upstream {
+func (m *meshMember) natsUpstream() eventlog.Upstream {
 	if len(m.cfg.NATS) > 0 {
-		return events.Upstream{Servers: func() []string { return m.cfg.NATS }, TLS: m.cfg.natsTLS, Creds: m.cfg.NATSCreds}
+		return eventlog.Upstream{Servers: func() []string { return m.cfg.NATS }, TLS: m.cfg.natsTLS, Creds: m.cfg.NATSCreds}
 	}
 	servers := func() []string {
 		if m.load.SlowdownFactor() >= deferEventsAtSlowdown {
@@ -297,7 +297,7 @@ func (m *meshMember) natsUpstream() events.Upstream {
 		}
 		return m.nats.URLs()
 	}
-	return events.Upstream{
+	return eventlog.Upstream{
 		Local: m.nats.EmbeddedServer, Servers: servers, TLS: m.self.Identity.ClientTLS(),
 		Refuse: m.roster.CheckPeerNotRevoked, AwaitLost: m.nats.AwaitServerLost,
 	}

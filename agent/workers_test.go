@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -166,7 +167,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 
 	t.Run("its events about other hosts are not shown", func(t *testing.T) {
 		for _, name := range []string{"h1", "w1"} {
-			w1.agent.member.Load().events.emit(events.New(events.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))
+			w1.agent.member.Load().events.emit(eventlog.New(eventlog.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))
 		}
 		var story string
 		waittest.Until(t, "the event about itself", func() bool {

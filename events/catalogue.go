@@ -15,36 +15,6 @@ func (k Kind) Area() string { area, _, _ := strings.Cut(k.Type, "."); return are
 // What returns the part of the event type after the dot, such as "started" for "app.started".
 func (k Kind) What() string { _, what, _ := strings.Cut(k.Type, "."); return what }
 
-// matchesSubject reports whether a CloudEvents subject has the form of k.Subject, in which "*" stands for one name.
-func (k Kind) matchesSubject(subject string) bool {
-	for {
-		want, wantRest, wantMore := strings.Cut(k.Subject, "/")
-		got, gotRest, gotMore := strings.Cut(subject, "/")
-		if wantMore != gotMore || (want == "*" && !isValidSubjectName(got)) || (want != "*" && want != got) {
-			return false
-		}
-		if !wantMore {
-			return true
-		}
-		k.Subject, subject = wantRest, gotRest
-	}
-}
-
-// isValidSubjectName reports whether s is a valid name in a mesh. Such a name cannot add tokens, wildcards or escapes to a
-// NATS subject.
-func isValidSubjectName(s string) bool {
-	if s == "" || len(s) > 63 || s[0] == '-' {
-		return false
-	}
-	for i := range len(s) {
-		c := s[i]
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
-			return false
-		}
-	}
-	return true
-}
-
 // newCatalogueEntry builds the catalogue entry for the payload struct T.
 func newCatalogueEntry[T any, P interface {
 	*T
@@ -96,13 +66,4 @@ func Catalogue() []Kind {
 		newCatalogueEntry[MeshCertificateIssued](mesh), newCatalogueEntry[MeshCertificateFailed](mesh),
 		newCatalogueEntry[UserEmitted](user),
 	}
-}
-
-// kindsByType indexes the catalogue.
-func kindsByType() map[string]Kind {
-	m := make(map[string]Kind)
-	for _, k := range Catalogue() {
-		m[k.Type] = k
-	}
-	return m
 }

@@ -3,8 +3,6 @@ package events
 import (
 	"encoding/json"
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -20,8 +18,7 @@ const (
 	// is replaced by an [Omitted], so that the record itself is never lost.
 	MaxData = 24 << 10
 
-	sourcePrefix = "/hosts/"
-	timeLayout   = "2006-01-02T15:04:05.000000000Z07:00"
+	SourcePrefix = "/hosts/"
 )
 
 // Event is one CloudEvents 1.0 event in structured JSON form. ID identifies it: if two
@@ -65,7 +62,7 @@ func Parse(b []byte) (Event, error) {
 }
 
 // Host is the name of the host that recorded the event, from its source.
-func (e Event) Host() string { return strings.TrimPrefix(e.Source, sourcePrefix) }
+func (e Event) Host() string { return strings.TrimPrefix(e.Source, SourcePrefix) }
 
 // Kind is the event's type without prefix, e.g. "app.started".
 func (e Event) Kind() string { return strings.TrimPrefix(e.Type, TypePrefix) }
@@ -85,36 +82,8 @@ func (e Event) Payload() (Payload, error) {
 	return nil, fmt.Errorf("decode data of event %s: type %q is not known to this version", e.ID, e.Type)
 }
 
-// appendJSON appends the event's JSON to b. It avoids encoding/json because it runs between a copy's exit and its restart,
-// where latency matters. Every string has been validated to need no escaping, and Data is already JSON.
-func (e *Event) appendJSON(b []byte) []byte {
-	b = append(b, `{"specversion":"`+SpecVersion+`","id":"`...)
-	b = append(b, e.ID...)
-	b = append(b, `","source":"`...)
-	b = append(b, e.Source...)
-	b = append(b, `","type":"`...)
-	b = append(b, e.Type...)
-	b = append(b, `","subject":"`...)
-	b = append(b, e.Subject...)
-	b = append(b, `","time":"`...)
-	b = e.Time.AppendFormat(b, timeLayout)
-	b = append(b, `","datacontenttype":"application/json","causeid":"`...)
-	b = append(b, e.CauseID...)
-	b = append(b, '"')
-
-	b = appendCounterAttribute(b, "revision", e.Revision)
-	b = appendCounterAttribute(b, "seq", e.Seq)
-	if e.Dropped > 0 {
-		b = append(b, `,"dropped":`...)
-		b = strconv.AppendUint(b, min(e.Dropped, math.MaxInt32), 10)
-	}
-	if e.Chain != "" {
-		b = append(b, `,"chain":"`...)
-		b = append(b, e.Chain...)
-		b = append(b, '"')
-	}
-
-	b = append(b, `,"data":`...)
-	b = append(b, e.Data...)
-	return append(b, '}')
+// Payload is the data of one event: one of the structs of this package listed
+// by [Catalogue]. EventType is its type without prefix, e.g. "app.started".
+type Payload interface {
+	EventType() string
 }

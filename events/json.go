@@ -64,14 +64,3 @@ func (e *Event) UnmarshalJSON(b []byte) error {
 	*e = out
 	return nil
 }
-
-// appendCounterAttribute appends the revision or seq attribute to an event's JSON: always as a string, and also as a number if it
-// fits in an int32.
-func appendCounterAttribute(b []byte, name string, v uint64) []byte {
-	if v <= math.MaxInt32 {
-		b = append(b, `,"`+name+`":`...)
-		b = strconv.AppendUint(b, v, 10)
-	}
-	b = append(b, `,"full`+name+`":"`...)
-	return append(strconv.AppendUint(b, v, 10), '"')
-}

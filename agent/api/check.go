@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
@@ -79,7 +79,7 @@ func checkCompiles(in intent.Intents) error {
 
 	for _, s := range in.Senses {
 		for i, p := range s.Events {
-			if _, err := events.CompileFilter(p); err != nil {
+			if _, err := subjects.CompileFilter(p); err != nil {
 				return Errorf(CodeInvalid, "sense.%s.events[%d]: %v", s.Name, i, err)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -64,7 +65,7 @@ type Config struct {
 
 // Events records the events of this host.
 type Events interface {
-	Append(events.Draft) (events.Event, error)
+	Append(eventlog.Draft) (events.Event, error)
 	// Sync returns when every appended event is on disk.
 	Sync() error
 }

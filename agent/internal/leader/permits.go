@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -105,7 +105,7 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	if frozen, _ := l.cfg.Freeze.FreezeState().IsAppFrozen(a.App); frozen {
 		return refusalError(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
 	}
-	if err := errors.Join(events.CheckChain(a.Chain), events.CheckID(a.Cause)); err != nil {
+	if err := errors.Join(eventlog.CheckChain(a.Chain), eventlog.CheckID(a.Cause)); err != nil {
 		return refusalError(api.CodeInvalid, a, err.Error())
 	}
 	if why := state.WhyRuleMayNotAct(topology.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {

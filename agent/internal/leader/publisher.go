@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -16,7 +17,7 @@ import (
 // from all. It reads the decisions from the outbox in the state, whichever leader made them. It belongs to the
 // leader's loop.
 type publisher struct {
-	emit            func(events.Draft) (events.Event, error)
+	emit            func(eventlog.Draft) (events.Event, error)
 	host            string
 	lastMembers     map[string]gossip.Member    // the gossip members at the last check; nil before this leader's first
 	lastList        []gossip.Member             // the list from which lastMembers was built
@@ -37,7 +38,7 @@ type publisher struct {
 	obs          topology.Observations // the input of the last decision
 }
 
-func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *publisher {
+func newPublisher(host string, emit func(eventlog.Draft) (events.Event, error)) *publisher {
 	return &publisher{
 		emit: emit, host: host,
 		begun: map[string]int64{}, suspectSince: map[string]time.Time{}, healthEventID: map[string]string{}, cordoned: map[string]time.Time{},
@@ -51,11 +52,11 @@ func (t *publisher) beginTerm(term, revision uint64, lastLeaderContact time.Time
 	t.lastMembers, t.lastLeaderHeard = nil, lastLeaderContact
 	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
 	t.lastEntry, t.publishedTo, t.acked, t.unackedSince = topology.OutboxEvent{}, 0, 0, time.Time{}
-	_, _ = t.emit(events.New(events.LeaderSubject(t.host), events.LeaderElected{Term: term}).With("", revision))
+	_, _ = t.emit(eventlog.New(eventlog.LeaderSubject(t.host), events.LeaderElected{Term: term}).With("", revision))
 }
 
 func (t *publisher) emitLeaderLost(term uint64) {
-	_, _ = t.emit(events.New(events.LeaderSubject(t.host), events.LeaderLost{Term: term}))
+	_, _ = t.emit(eventlog.New(eventlog.LeaderSubject(t.host), events.LeaderLost{Term: term}))
 }
 
 // emitMemberChanges emits the failures and recoveries of hosts since the last call.
@@ -88,7 +89,7 @@ func (t *publisher) emitMemberChanges(members []gossip.Member, state *topology.S
 
 // emitHealth emits a health event of a host, and keeps its id as the cause of later events.
 func (t *publisher) emitHealth(host string, data events.Payload, revision uint64) {
-	e, _ := t.emit(events.New(events.HostSubject(host), data).With(t.healthEventID[host], revision))
+	e, _ := t.emit(eventlog.New(eventlog.HostSubject(host), data).With(t.healthEventID[host], revision))
 	if t.healthEventID[host] = e.ID; e.Kind() == (events.HostRecovered{}).EventType() {
 		delete(t.healthEventID, host)
 	}
@@ -143,7 +144,7 @@ func (t *publisher) emitUnplaced(d planner.Decision, state *topology.State) {
 		}
 		if emitted[u.Copy] = true; t.unplacedReasons[u.Copy] != u.Reason {
 			t.unplacedReasons[u.Copy] = u.Reason
-			_, _ = t.emit(events.New(copySubject(u.Copy), events.AppUnplaced{Reason: u.Reason}).With(t.unplacedCause(u.Copy, state), state.Revision()))
+			_, _ = t.emit(eventlog.New(copySubject(u.Copy), events.AppUnplaced{Reason: u.Reason}).With(t.unplacedCause(u.Copy, state), state.Revision()))
 		}
 	}
 }
@@ -159,5 +160,5 @@ func (t *publisher) unplacedCause(key topology.CopyKey, state *topology.State) s
 }
 
 func copySubject(key topology.CopyKey) string {
-	return events.AppSubject(key.App, strconv.Itoa(key.N))
+	return eventlog.AppSubject(key.App, strconv.Itoa(key.N))
 }

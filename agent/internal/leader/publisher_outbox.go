@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -28,9 +29,9 @@ func (t *publisher) emitOutboxEvents(list []topology.OutboxEvent, state *topolog
 			continue
 		}
 		if subject, data := t.eventFor(f, state); data != nil {
-			d := events.New(subject, data).With(CauseID(f.Cause, state.MeshID()), f.Index).Along(f.Chain)
+			d := eventlog.New(subject, data).With(CauseID(f.Cause, state.MeshID()), f.Index).Along(f.Chain)
 			d.ID = eventIDOfOutboxEntry(f.Ref, state.MeshID())
-			if _, err := t.emit(d); err != nil && !errors.Is(err, events.ErrInvalid) {
+			if _, err := t.emit(d); err != nil && !errors.Is(err, eventlog.ErrInvalid) {
 				break
 			}
 		}
@@ -46,7 +47,7 @@ func eventIDOfOutboxEntry(entry topology.Ref, meshID string) string {
 	if entry.Index == 0 {
 		return ""
 	}
-	return events.DecisionID(entry.At, meshID, entry.Era, entry.Index, entry.Nth)
+	return eventlog.DecisionID(entry.At, meshID, entry.Era, entry.Index, entry.Nth)
 }
 
 // CauseID returns the event id of a cause; empty if there is none.
@@ -62,14 +63,14 @@ func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) 
 	case entry.Staged != nil:
 		return stageEvent(*entry.Staged, t.host)
 	case entry.Missed > 0:
-		return events.MeshSubject("story"), events.MeshMissed{Decisions: entry.Missed}
+		return eventlog.MeshSubject("story"), events.MeshMissed{Decisions: entry.Missed}
 	case entry.Setting != nil:
 		c := *entry.Setting
-		return events.MeshSubject(strings.ReplaceAll(c.Setting, "_", "-")), events.MeshChanged{Setting: c.Setting, From: c.From, To: c.To, By: entry.By}
+		return eventlog.MeshSubject(strings.ReplaceAll(c.Setting, "_", "-")), events.MeshChanged{Setting: c.Setting, From: c.From, To: c.To, By: entry.By}
 	case entry.Intent != nil && entry.Intent.Op == intent.OpRemove:
-		return events.IntentSubject(entry.Intent.Name), events.IntentRemoved{Kind: entry.Intent.Kind, By: entry.By, Reason: entry.Intent.Reason}
+		return eventlog.IntentSubject(entry.Intent.Name), events.IntentRemoved{Kind: entry.Intent.Kind, By: entry.By, Reason: entry.Intent.Reason}
 	case entry.Intent != nil:
-		return events.IntentSubject(entry.Intent.Name), events.IntentApplied{
+		return eventlog.IntentSubject(entry.Intent.Name), events.IntentApplied{
 			Kind: entry.Intent.Kind, Op: entry.Intent.Op, Fields: entry.Intent.Fields,
 			Copy: entry.Intent.N, By: entry.By, Reason: entry.Intent.Reason,
 		}
@@ -77,20 +78,20 @@ func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) 
 		delete(t.unplacedReasons, entry.Copy.Key())
 		return copySubject(entry.Copy.Key()), placementChangeEvent(*entry.Copy)
 	case entry.Rollout != nil:
-		return events.RolloutSubject(entry.Rollout.App), t.rolloutEvent(entry, state)
+		return eventlog.RolloutSubject(entry.Rollout.App), t.rolloutEvent(entry, state)
 	case entry.Run != nil:
 		return copySubject(topology.CopyKey{App: entry.Run.App}), t.jobRunEvent(*entry.Run)
 	case entry.Host != nil:
-		return events.HostSubject(entry.Host.Name), t.hostChangeEvent(entry)
+		return eventlog.HostSubject(entry.Host.Name), t.hostChangeEvent(entry)
 	case entry.Certificate != nil:
-		return events.MeshSubject("certificate"), certificateEvent(*entry.Certificate)
+		return eventlog.MeshSubject("certificate"), certificateEvent(*entry.Certificate)
 	case entry.Maintenance != nil:
-		return events.HostSubject(entry.Maintenance.Host), maintenanceEvent(*entry.Maintenance, entry.By)
+		return eventlog.HostSubject(entry.Maintenance.Host), maintenanceEvent(*entry.Maintenance, entry.By)
 	case entry.Removed.Left && !entry.Removed.HostWasDeclaredLost():
-		return events.HostSubject(entry.Removed.Name), events.HostLeft{Reason: "it asked to"}
+		return eventlog.HostSubject(entry.Removed.Name), events.HostLeft{Reason: "it asked to"}
 	}
 	proved, unproved := mesh.VerifiedRemovalSteps(*entry.Removed)
-	return events.HostSubject(entry.Removed.Name), events.HostRemoved{By: entry.By, ID: entry.Removed.ID, Proved: proved, Unproved: unproved}
+	return eventlog.HostSubject(entry.Removed.Name), events.HostRemoved{By: entry.By, ID: entry.Removed.ID, Proved: proved, Unproved: unproved}
 }
 
 func certificateEvent(f topology.CertificateEvent) events.Payload {
@@ -112,7 +113,7 @@ func maintenanceEvent(f topology.MaintenanceEvent, by string) events.Payload {
 
 func stageEvent(c topology.RuleRolloutEvent, host string) (subject string, data events.Payload) {
 	rule, app := api.SplitRule(c.Rule)
-	subject = events.ReflexSubject(rule, host)
+	subject = eventlog.ReflexSubject(rule, host)
 	if c.Reach == topology.ReachTaken {
 		return subject, events.ReflexReverted{Rule: rule, App: app, Reason: c.Why, Former: c.Former}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -21,7 +22,7 @@ type ear struct {
 	deaf error // if set, every event fails with this error
 }
 
-func (e *ear) emit(d events.Draft) (events.Event, error) {
+func (e *ear) emit(d eventlog.Draft) (events.Event, error) {
 	if e.deaf == nil {
 		e.told, e.ids = append(e.told, d.Type), append(e.ids, d.ID)
 	}
@@ -143,8 +144,8 @@ func TestOutboxEventsArePublishedOncePerLeader(t *testing.T) {
 
 // The event of a decision that a reflex caused carries the chain of rules.
 func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
-	var told []events.Draft
-	tell := newPublisher("h1", func(d events.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
+	var told []eventlog.Draft
+	tell := newPublisher("h1", func(d eventlog.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
 	tell.emitOutboxEvents([]topology.OutboxEvent{
 		{Ref: topology.Ref{Index: 4}, Copy: &topology.PlacementEvent{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
 		{Ref: topology.Ref{Index: 5}, Host: &topology.HostEvent{Name: "h2", What: topology.HostDraining}},
@@ -156,7 +157,7 @@ func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
 
 // An event that no recorder ever takes does not hold up those that follow.
 func TestInvalidOutboxEventIsSkipped(t *testing.T) {
-	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
+	e := ear{deaf: fmt.Errorf("record: %w", eventlog.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
 	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}},
 		topology.New()); told != 4 {

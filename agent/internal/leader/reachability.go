@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
@@ -119,12 +120,12 @@ func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs to
 
 	for host, d := range current {
 		if _, known := t.diverted[host]; !known && obs.Hosts[host].Alive {
-			t.diverted[host], _ = t.emit(events.New(events.HostSubject(host), d).With("", revision))
+			t.diverted[host], _ = t.emit(eventlog.New(eventlog.HostSubject(host), d).With("", revision))
 		}
 	}
 	for host, begun := range t.diverted {
 		if _, lasts := current[host]; !lasts {
-			_, _ = t.emit(events.New(events.HostSubject(host), events.HostUndiverted{AfterMS: now.Sub(begun.Time).Milliseconds()}).With(begun.ID, revision))
+			_, _ = t.emit(eventlog.New(eventlog.HostSubject(host), events.HostUndiverted{AfterMS: now.Sub(begun.Time).Milliseconds()}).With(begun.ID, revision))
 			delete(t.diverted, host)
 		}
 	}

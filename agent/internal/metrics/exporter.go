@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
@@ -78,7 +79,7 @@ func (e *Exporter) ObserveRaftCommit(took time.Duration) { e.commits.Observe(too
 
 // ReflexEvent updates the metrics on self-healing rules when a rule has fired, been suppressed or matched in observe mode.
 // It ignores all other events.
-func (e *Exporter) ReflexEvent(d events.Draft) {
+func (e *Exporter) ReflexEvent(d eventlog.Draft) {
 	switch data := d.Data.(type) {
 	case events.ReflexFired:
 		outcome := outcomeFailed

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/troublestest"
 )
@@ -116,7 +117,7 @@ func TestAgentStateIsExportedAsPrometheusSeries(t *testing.T) {
 		events.ReflexFired{App: "web", Rule: "leak", Result: "ok", SensedToActedUS: 250}, events.ReflexFired{App: "web", Rule: "leak", Result: "no such copy"},
 		events.ReflexObserved{Rule: "disk"}, events.ReflexSuppressed{Rule: "disk"}, events.ReflexSuppressed{Rule: "disk"}, events.ReflexCleared{Rule: "disk"},
 	} {
-		e.ReflexEvent(events.New("", data))
+		e.ReflexEvent(eventlog.New("", data))
 	}
 	var got []string
 	for line := range strings.Lines(scrape(e)) {
@@ -133,7 +134,7 @@ func TestAgentStateIsExportedAsPrometheusSeries(t *testing.T) {
 func TestMetricSeriesDisappearWhenTheirAppOrLeadershipIsGone(t *testing.T) {
 	host := &fakeHost{snapshot: leading()}
 	e := newExporter(host)
-	e.ReflexEvent(events.New("", events.ReflexFired{App: "web", Rule: "leak", Result: "ok"}))
+	e.ReflexEvent(eventlog.New("", events.ReflexFired{App: "web", Rule: "leak", Result: "ok"}))
 	scrape(e)
 	host.snapshot = &Snapshot{}
 	if left := regexp.MustCompile(`.*(app=|member=|ganglion_failure_gate|ganglion_raft_voters).*`).FindString(scrape(e)); left != "" {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -139,7 +139,7 @@ func (ar *actionRunner) collectSafetyChecks(f reflexes.Firing) reflexes.Safeguar
 // perform performs a permitted action and returns its output. Copies are changed through their
 // supervisors, and the mesh through the leader.
 func (ar *actionRunner) perform(ctx context.Context, o ApprovedAction) (output string, err error) {
-	ar.history.setEventID(o.ID, events.ActID(time.Now(), ar.self.ID(), uint64(o.ID)))
+	ar.history.setEventID(o.ID, eventlog.ActID(time.Now(), ar.self.ID(), uint64(o.ID)))
 	if o.Absent {
 		return fmt.Sprintf("nothing of %s is on this host", o.On), nil
 	}

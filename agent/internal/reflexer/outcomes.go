@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -19,7 +20,7 @@ import (
 type outcomeRecorder struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
-	emit        func(events.Draft) events.Event
+	emit        func(eventlog.Draft) events.Event
 	history     *copyHistory
 	stages      *stageTracker
 	throttles   *throttles
@@ -71,7 +72,7 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 		return // the start of an action has no event; one is emitted when it finishes
 	}
 
-	d := events.New(events.ReflexSubject(rule, r.self.Name), data).With(r.causeOf(outcome), r.assignments.Current().Index)
+	d := eventlog.New(eventlog.ReflexSubject(rule, r.self.Name), data).With(r.causeOf(outcome), r.assignments.Current().Index)
 	if outcome.Act != 0 {
 		d.ID = r.history.takeEventID(outcome.Act)
 	}
@@ -114,7 +115,7 @@ func (r *outcomeRecorder) recordUndeliveredWebhook(h webhook, err error) {
 		Rule: rule, App: app, Target: h.target, Facts: map[string]json.RawMessage{}, Action: fmt.Sprintf("webhook(%q)",
 			h.url), Reason: "not delivered: " + err.Error(),
 	}
-	r.emit(events.New(events.ReflexSubject(rule, r.self.Name), data).With(h.id, r.assignments.Current().Index).Along(h.chain))
+	r.emit(eventlog.New(eventlog.ReflexSubject(rule, r.self.Name), data).With(h.id, r.assignments.Current().Index).Along(h.chain))
 }
 
 // describeWhyNotActed describes why a rule did not act, including how often that happened and when the rule is tried again.

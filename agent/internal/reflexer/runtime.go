@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -47,9 +48,9 @@ type Config struct {
 	Copies      Copies
 	Freeze      FreezeStateSource
 	Leader      Leader
-	NATS        events.Upstream // NATS access for the senses that subscribe to events
+	NATS        eventlog.Upstream // NATS access for the senses that subscribe to events
 	// Emit records an event with one write and no flush. It returns the zero Event on failure.
-	Emit func(events.Draft) events.Event
+	Emit func(eventlog.Draft) events.Event
 	// AddressesChanged is called when the set of IP addresses that this host wants or holds has changed. It must not block.
 	AddressesChanged func()
 	ReportNow        chan<- struct{} // cap 1: asks for a report to the leader, because its content has changed
@@ -181,7 +182,7 @@ func (r *Runtime) initSenses(cfg *Config) error {
 	if err != nil {
 		return err
 	}
-	listener, err := events.NewListener(events.ListenerConfig{Upstream: cfg.NATS, Mesh: self.MeshName(), Host: self.Name, Logger: cfg.Logger})
+	listener, err := eventlog.NewListener(eventlog.ListenerConfig{Upstream: cfg.NATS, Mesh: self.MeshName(), Host: self.Name, Logger: cfg.Logger})
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,9 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -28,7 +29,7 @@ type userDefinedSenses struct {
 	log      *slog.Logger
 
 	runner         *senses.UserSenses
-	listener       *events.Listener
+	listener       *eventlog.Listener
 	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
 
 	mu          sync.Mutex
@@ -116,10 +117,10 @@ func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) sens
 
 // newEventSense builds a sense that subscribes to events on NATS.
 func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
-	filters := make([]events.Filter, len(s.Events))
+	filters := make([]subjects.Filter, len(s.Events))
 	for i, p := range s.Events {
 		var err error
-		if filters[i], err = events.CompileFilter(p); err != nil {
+		if filters[i], err = subjects.CompileFilter(p); err != nil {
 			return nil, err // the pattern may name events that only a later release knows
 		}
 	}
@@ -127,7 +128,7 @@ func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error
 	sense, err := senses.NewEvents(senses.EventsConfig{
 		Target: s.Name, Now: func() reflexes.Uptime { return u.self.Uptime() },
 		Listen: func(ctx context.Context, ready func(), heard func(senses.Message)) error {
-			return u.listener.Listen(ctx, filters, ready, func(h events.Heard) {
+			return u.listener.Listen(ctx, filters, ready, func(h eventlog.Heard) {
 				heard(senses.Message{ID: h.Event.ID, Subject: h.Subject, Chain: h.Event.Chain, Age: h.Age})
 			})
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -55,7 +56,7 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	b := series[len(series)-1]
 	if !start.List {
 		_, n, _ := strings.Cut(b.Copy, "/")
-		a.emit(events.New(events.AppSubject(key.App, n), events.AppFilesCopied{
+		a.emit(eventlog.New(eventlog.AppSubject(key.App, n), events.AppFilesCopied{
 			Path: commandText([]string{"backup " + b.ID + ":" + start.Path}), Direction: "out of", By: requesterOf(r),
 		}))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -61,7 +62,7 @@ func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	if start.Into {
 		event.Direction = "into"
 	}
-	a.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), event))
+	a.emit(eventlog.New(eventlog.AppSubject(id.App, r.PathValue("n")), event))
 
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)

@@ -6,13 +6,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // emitAPI records the events of "ganglion emit".
 type emitAPI struct {
 	host     string
-	recorder *events.Recorder
+	recorder *eventlog.Recorder
 }
 
 // postUserEvent records a user's event on this host, and returns when the event is on disk. It works without a leader.
@@ -25,12 +27,12 @@ func (a *emitAPI) postUserEvent(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeInvalid, "emit %q: %v", clip.Text(req.Name), err)
 	}
 
-	e, err := a.recorder.Append(events.New(events.UserSubject(req.Name, a.host), events.UserEmitted{Name: req.Name, By: requesterOf(r)}))
+	e, err := a.recorder.Append(eventlog.New(eventlog.UserSubject(req.Name, a.host), events.UserEmitted{Name: req.Name, By: requesterOf(r)}))
 	if err == nil {
 		err = a.recorder.Sync()
 	}
 	if err != nil {
 		return nil, api.Errorf(api.CodeInternal, "emit %s on host %s: %v", req.Name, a.host, err)
 	}
-	return api.Emitted{ID: e.ID, Subject: events.RelativeSubject(e)}, nil
+	return api.Emitted{ID: e.ID, Subject: subjects.RelativeSubject(e)}, nil
 }

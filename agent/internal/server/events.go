@@ -14,6 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -23,15 +25,15 @@ import (
 type eventsAPI struct {
 	pool        *gossip.Pool
 	connections *mesh.HostConnections
-	recorder    *events.Recorder
-	stream      *events.Stream // nil if nats_stream is off
+	recorder    *eventlog.Recorder
+	stream      *eventlog.Stream // nil if nats_stream is off
 	log         *slog.Logger
 }
 
 // eventQuery holds the parameters of a request for events.
 type eventQuery struct {
 	since   time.Time // zero means from now on if follow is set, and otherwise from the beginning
-	filter  events.Filter
+	filter  subjects.Filter
 	follow  bool
 	after   uint64 // sequence number of the last event that a reconnecting client has received
 	resumes bool
@@ -44,7 +46,7 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 	if pattern == "" {
 		pattern = ">"
 	}
-	if out.filter, err = events.CompileFilter(pattern); err != nil {
+	if out.filter, err = subjects.CompileFilter(pattern); err != nil {
 		return out, api.Errorf(api.CodeInvalid, "%v", err)
 	}
 

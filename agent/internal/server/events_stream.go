@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 )
 
 // removedHostsTimeout limits how long "ganglion why" searches the event stream if all current hosts answer. It is short,
@@ -43,7 +44,7 @@ func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQue
 
 // streamQueryFunc returns a function that searches JetStream for events of unreachable hosts, on behalf of the "ganglion
 // why" command. All its calls share one time limit. After an error, or once the time is used up, it does nothing.
-func (a *eventsAPI) streamQueryFunc(ctx context.Context, q *events.Inquiry, missing map[string]bool) func(url.Values) {
+func (a *eventsAPI) streamQueryFunc(ctx context.Context, q *eventlog.Inquiry, missing map[string]bool) func(url.Values) {
 	var used time.Duration
 	return func(ask url.Values) {
 		left := hostSearchTimeout - used

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 )
 
 const (
@@ -40,14 +41,14 @@ func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 	}
 
 	about := []string{
-		events.AppSubject(name, ""), events.RolloutSubject(name), events.IntentSubject(name),
-		events.HostSubject(name), events.FreezeSubject(name),
+		eventlog.AppSubject(name, ""), eventlog.RolloutSubject(name), eventlog.IntentSubject(name),
+		eventlog.HostSubject(name), eventlog.FreezeSubject(name),
 	}
 	if n != nil {
-		about = []string{events.AppSubject(name, strconv.Itoa(*n))}
+		about = []string{eventlog.AppSubject(name, strconv.Itoa(*n))}
 	}
 
-	q := events.NewInquiry(about...)
+	q := eventlog.NewInquiry(about...)
 	missing := map[string]bool{}
 	for _, host := range a.awaitGossipMembers(r.Context()) {
 		missing[host] = true
@@ -77,7 +78,7 @@ func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 
 // queryHosts runs an event search on all hosts in parallel, and adds the results to q. It skips the hosts in the set
 // unreachable, and adds any host that fails to that set.
-func (a *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, query url.Values, unreachable map[string]bool) {
+func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query url.Values, unreachable map[string]bool) {
 	members := slices.DeleteFunc(slices.Clone(a.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || unreachable[m.Name] })
 	var asking sync.WaitGroup
 	var mu sync.Mutex
@@ -112,7 +113,7 @@ func (a *eventsAPI) getLocalEventSearch(r *http.Request, _ []byte) (any, error) 
 	if n := len(ask["about"]) + len(ask["id"]); n == 0 || n > maxWhyAsked {
 		return nil, api.Errorf(api.CodeInvalid, "why: %d subjects and ids: want 1 to %d", n, maxWhyAsked)
 	}
-	q := events.NewInquiry(ask["about"]...)
+	q := eventlog.NewInquiry(ask["about"]...)
 	q.Ask(ask["id"]...)
 	if err := q.Of(a.recorder); err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -180,7 +181,7 @@ func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 
 	by := requesterOf(r)
 	a.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", by)
-	a.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), events.AppExec{
+	a.emit(eventlog.New(eventlog.AppSubject(id.App, r.PathValue("n")), events.AppExec{
 		Command: commandText(start.Command), Terminal: start.Terminal, By: by,
 	}))
 

@@ -20,9 +20,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -38,7 +38,7 @@ type outputAPI struct {
 	copies      Copies
 	outputs     *output.Store
 	redact      func(app, text string) string
-	emit        func(events.Draft)
+	emit        func(eventlog.Draft)
 	log         *slog.Logger
 }
 

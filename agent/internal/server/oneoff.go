@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -83,7 +84,7 @@ func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 			command = append([]string{*start.Entrypoint}, command...)
 		}
 		a.log.Info("a user runs a one-off command", "copy", owner.String(), "by", by)
-		a.emit(events.New(events.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
+		a.emit(eventlog.New(eventlog.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
 			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
 		}))
 	}

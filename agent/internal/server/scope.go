@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -292,6 +293,6 @@ func maySeeEventLine(rights topology.Rights, line []byte) bool {
 func visibleCauses(r *http.Request, chain []events.Event) []events.Event {
 	rights := rightsOf(r)
 	return slices.DeleteFunc(append([]events.Event{}, chain...), func(e events.Event) bool {
-		return !maySeeEvent(rights, e) && !strings.HasPrefix(e.Subject, events.HostSubject(""))
+		return !maySeeEvent(rights, e) && !strings.HasPrefix(e.Subject, eventlog.HostSubject(""))
 	})
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/live"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
@@ -69,9 +69,9 @@ type Config struct {
 
 	TestNotify func(ctx context.Context, state *topology.State, name string) error
 
-	Recorder *events.Recorder
-	Stream   *events.Stream // nil: nats_stream is off
-	Emit     func(events.Draft)
+	Recorder *eventlog.Recorder
+	Stream   *eventlog.Stream // nil: nats_stream is off
+	Emit     func(eventlog.Draft)
 	Logger   *slog.Logger
 	Log      *debuginfo.Log // the last lines of Logger
 	DataDir  string

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -112,7 +113,7 @@ func statusForWorker(st topology.AppStatus) topology.AppStatus {
 // memberMaySendEvent reports whether to trust an event received from a member. Workers are less trusted, so their events are
 // accepted only if they are of a kind that the worker itself could have emitted, and not, for example, a leader's decision.
 func memberMaySendEvent(m gossip.Member, e events.Event) bool {
-	return !mesh.IsWorker(m) || events.WorkerRecords(m.Name, e)
+	return !mesh.IsWorker(m) || eventlog.WorkerRecords(m.Name, e)
 }
 
 // dropCopiesNotPlacedOn filters a worker's status response down to the copies that really are assigned to it. Without a

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -24,7 +24,7 @@ const (
 // ReplicaConfig makes a voter keep a replica of the JetStream event stream.
 type ReplicaConfig struct {
 	Dir      string
-	Bounds   events.StreamBounds
+	Bounds   eventlog.StreamBounds
 	DiskFull func() bool // reports whether the disk of Dir has no free space
 }
 
@@ -32,8 +32,8 @@ type ReplicaConfig struct {
 // stream is turned off. It belongs to the goroutine of Manager.Run; only its atomic field may be read elsewhere.
 type jetStreamControl struct {
 	cfg     ReplicaConfig
-	running *events.ReplicaConfig // JetStream configuration of the current server; nil if it runs without JetStream
-	failure atomic.Pointer[error] // why JetStream does not run; nil if it runs or may be started
+	running *eventlog.ReplicaConfig // JetStream configuration of the current server; nil if it runs without JetStream
+	failure atomic.Pointer[error]   // why JetStream does not run; nil if it runs or may be started
 	wait    time.Duration
 	retryAt time.Time
 }
@@ -54,18 +54,18 @@ func voterSetHash(ids []string) string {
 
 // configure enables JetStream in the configuration of a NATS server that is about to start. It leaves JetStream off while
 // the disk is full, or while backing off after a failure.
-func (j *jetStreamControl) configure(c *events.ServerConfig, voters []string) {
+func (j *jetStreamControl) configure(c *eventlog.ServerConfig, voters []string) {
 	if j == nil {
 		return
 	}
 	if j.running = nil; j.cfg.DiskFull() {
-		j.recordFailure(events.ErrReplicaStopped)
+		j.recordFailure(eventlog.ErrReplicaStopped)
 	}
 	if len(voters) == 0 || j.failure.Load() != nil && !j.mayRetry() {
 		return
 	}
 	j.failure.Store(nil)
-	j.running = &events.ReplicaConfig{Dir: j.cfg.Dir, Epoch: voterSetHash(voters), Voters: len(voters), Bounds: j.cfg.Bounds}
+	j.running = &eventlog.ReplicaConfig{Dir: j.cfg.Dir, Epoch: voterSetHash(voters), Voters: len(voters), Bounds: j.cfg.Bounds}
 	if c.Replica = j.running; j.isOnlyVoter() {
 		c.ClusterPort, c.Routes = 0, nil // JetStream in a cluster needs two servers
 	}
@@ -99,15 +99,15 @@ func (j *jetStreamControl) serverEnded(err error) {
 
 // needsRestart reports whether the NATS server must be restarted, either because the voters have changed or to give a failed
 // JetStream another try. As a side effect, it stops JetStream if the disk is full, to leave the remaining space to Raft.
-func (j *jetStreamControl) needsRestart(srv *events.Server, voters []string) bool {
+func (j *jetStreamControl) needsRestart(srv *eventlog.Server, voters []string) bool {
 	switch {
 	case j.running == nil:
 		return j.mayRetry()
 	case j.running.Epoch != voterSetHash(voters):
 		return true
-	case j.cfg.DiskFull() || errors.Is(srv.StreamErr(), events.ErrReplicaStopped):
+	case j.cfg.DiskFull() || errors.Is(srv.StreamErr(), eventlog.ErrReplicaStopped):
 		srv.StopReplica()
-		j.recordFailure(events.ErrReplicaStopped)
+		j.recordFailure(eventlog.ErrReplicaStopped)
 	}
 	return j.failure.Load() != nil && j.mayRetry()
 }

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -50,7 +50,7 @@ type Manager struct {
 	log         *slog.Logger
 
 	cfg          Config
-	server       atomic.Pointer[events.Server]
+	server       atomic.Pointer[eventlog.Server]
 	relaying     atomic.Bool            // the loopback proxy for local NATS clients is listening
 	silentServer atomic.Pointer[string] // the last host whose server did not answer the proxy; nil if there was none
 
@@ -73,7 +73,7 @@ func New(cfg Config) *Manager {
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
 		log: cfg.Logger, cfg: cfg, jetStream: newJetStreamControl(cfg.Replica),
 		recheckDue: make(chan struct{}, 1), lastSeenAsVoter: map[string]time.Time{}, relayed: map[*memberConn]struct{}{},
-		operators: operatorState{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
+		operators: operatorState{admitted: make(chan struct{}, 1), scopes: map[string]eventlog.Scope{}},
 	}
 }
 
@@ -97,7 +97,7 @@ func (mgr *Manager) IsCurrentOrRecentVoter(host string, from net.Addr) bool {
 }
 
 // EmbeddedServer returns the embedded server, if it is ready, for the publisher.
-func (mgr *Manager) EmbeddedServer() events.InProcess {
+func (mgr *Manager) EmbeddedServer() eventlog.InProcess {
 	s := mgr.server.Load()
 	if s == nil {
 		return nil
@@ -159,7 +159,7 @@ func (mgr *Manager) serve(ctx context.Context) error {
 	defer mgr.serving.Unlock()
 	cfg := mgr.config()
 	mgr.jetStream.configure(&cfg, mgr.voterIDs())
-	srv, err := events.NewServer(cfg)
+	srv, err := eventlog.NewServer(cfg)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (mgr *Manager) serve(ctx context.Context) error {
 
 // superviseServer updates the server's routes and closes the connections of removed hosts. It returns when this host stops
 // being a voter or changes its address, the server has ended, or the stream needs a new server.
-func (mgr *Manager) superviseServer(srv *events.Server, done chan error, ipChanged <-chan struct{}) {
+func (mgr *Manager) superviseServer(srv *eventlog.Server, done chan error, ipChanged <-chan struct{}) {
 	var secondRecheck <-chan time.Time
 	for mgr.hostIsVoter() && (mgr.jetStream == nil || !mgr.jetStream.needsRestart(srv, mgr.voterIDs())) {
 		gossiped := mgr.pool.Changed()
@@ -222,7 +222,7 @@ func (mgr *Manager) superviseServer(srv *events.Server, done chan error, ipChang
 }
 
 // reauthorizeConnections closes the connections of removed hosts.
-func (mgr *Manager) reauthorizeConnections(srv *events.Server) {
+func (mgr *Manager) reauthorizeConnections(srv *eventlog.Server) {
 	if err := srv.Recheck(); err != nil {
 		mgr.log.Warn("close NATS connections of removed hosts", "error", err)
 		wakeup.Send(mgr.recheckDue)
@@ -245,8 +245,8 @@ func (mgr *Manager) DisconnectRemovedHosts() {
 	}
 }
 
-func (mgr *Manager) config() events.ServerConfig {
-	return events.ServerConfig{
+func (mgr *Manager) config() eventlog.ServerConfig {
+	return eventlog.ServerConfig{
 		Name: mgr.self.Name, Mesh: mgr.self.MeshName(), Host: mgr.cfg.Bind, Port: mgr.cfg.Port,
 		ClusterName: mgr.self.MeshID(), ClusterPort: mgr.cfg.ClusterPort,
 		Advertise: net.JoinHostPort(mgr.self.IP(), strconv.Itoa(mgr.cfg.ClusterPort)),

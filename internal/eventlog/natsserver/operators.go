@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -37,21 +37,21 @@ type operatorState struct {
 	hasHeardLeader atomic.Bool
 
 	mu      sync.Mutex
-	scopes  map[string]events.Scope // the scopes that connections were given, by token id
-	aliases []net.IP                // addresses by which operators have reached this host, the latest last
+	scopes  map[string]eventlog.Scope // the scopes that connections were given, by token id
+	aliases []net.IP                  // addresses by which operators have reached this host, the latest last
 }
 
 // ScopeOf returns the events that an operator's rights cover.
-func ScopeOf(r topology.Rights) events.Scope {
+func ScopeOf(r topology.Rights) eventlog.Scope {
 	if !r.Allows(topology.CanRead) {
-		return events.Scope{}
+		return eventlog.Scope{}
 	}
-	return events.Scope{Whole: !r.Scoped(), Apps: r.Apps}
+	return eventlog.Scope{Whole: !r.Scoped(), Apps: r.Apps}
 }
 
 // tokenScope returns the scope of an operator's token, if the token is valid at now. It uses this voter's own state, so that
 // subscribers stay connected while there is no leader.
-func (mgr *Manager) tokenScope(id string, now time.Time) (scope events.Scope, ok bool) {
+func (mgr *Manager) tokenScope(id string, now time.Time) (scope eventlog.Scope, ok bool) {
 	node := mgr.raft.Node()
 	if node == nil {
 		return scope, false
@@ -66,10 +66,10 @@ func (mgr *Manager) tokenScope(id string, now time.Time) (scope events.Scope, ok
 
 // admitOperator decides by its certificate whether a user may connect to NATS, and returns the events that the user may
 // read. It implements events.ServerConfig.Operator.
-func (mgr *Manager) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
+func (mgr *Manager) admitOperator(cs tls.ConnectionState) (eventlog.Scope, bool) {
 	peer, err := trust.PeerOf(cs)
 	if err != nil || peer.Role != trust.RoleToken {
-		return events.Scope{Whole: true}, err == nil && peer.Role == trust.RoleOperator
+		return eventlog.Scope{Whole: true}, err == nil && peer.Role == trust.RoleOperator
 	}
 	scope, ok := mgr.tokenScope(peer.Host, time.Now())
 	o := &mgr.operators
@@ -105,7 +105,7 @@ func (mgr *Manager) watchOperatorTokens(ctx context.Context) {
 		}
 
 		before := len(o.scopes)
-		maps.DeleteFunc(o.scopes, func(id string, had events.Scope) bool {
+		maps.DeleteFunc(o.scopes, func(id string, had eventlog.Scope) bool {
 			has, ok := mgr.tokenScope(id, time.Now())
 			return !ok || has.Whole != had.Whole || !slices.Equal(has.Apps, had.Apps)
 		})
@@ -193,7 +193,7 @@ func (mgr *Manager) addCertificateIP(ip net.IP) {
 
 // serveClients starts two background tasks for a ready server. One acknowledges the events that hosts publish, and the other
 // watches the operators' tokens. They run until stop is called.
-func (mgr *Manager) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
+func (mgr *Manager) serveClients(ctx context.Context, srv *eventlog.Server) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { srv.GiveReceipts(ctx, func() int { return len(mgr.voterIDs()) }) })

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -21,9 +21,9 @@ const streamGrace = 20 * time.Second
 
 // RestrictToJetStreamServers narrows a publisher's choice of NATS servers to those with JetStream enabled. It does not modify its
 // argument.
-func (mgr *Manager) RestrictToJetStreamServers(upstream events.Upstream) events.Upstream {
+func (mgr *Manager) RestrictToJetStreamServers(upstream eventlog.Upstream) eventlog.Upstream {
 	narrow := upstream
-	narrow.Local = func() events.InProcess {
+	narrow.Local = func() eventlog.InProcess {
 		if mgr.jetStream.failure.Load() != nil {
 			return nil
 		}
@@ -46,7 +46,7 @@ func (mgr *Manager) RestrictToJetStreamServers(upstream events.Upstream) events.
 
 // WatchStream shows a warning on this host while the JetStream event stream is failing. If this host is no longer a voter,
 // it also deletes the local JetStream data, provided that the stream is healthy. It runs until ctx ends.
-func (mgr *Manager) WatchStream(ctx context.Context, stream *events.Stream, warnings *mesh.HostWarnings) error {
+func (mgr *Manager) WatchStream(ctx context.Context, stream *eventlog.Stream, warnings *mesh.HostWarnings) error {
 	lastHealthy := time.Now()
 	for sleep.For(ctx, sleep.UntilNextTick(pollInterval)) {
 		votes := mgr.hostIsVoter()
@@ -92,11 +92,11 @@ func eventStreamWarning(members []gossip.Member, isVoter, usesEmbeddedNATS bool,
 
 	const kept = "; events are kept and sent later"
 	switch {
-	case errors.Is(jetStreamErr, events.ErrReplicaStopped):
+	case errors.Is(jetStreamErr, eventlog.ErrReplicaStopped):
 		return "this voter has stopped its replica of the event stream: free space on the disk of data_dir" + kept
 	case len(off) > 0 && (isVoter || usesEmbeddedNATS && !served):
 		return "nats_stream is on here, but off on " + listFirstFew(off) + ": give it the same value on every host, and restart the agents"
-	case errors.Is(jetStreamErr, events.ErrBoundsDiffer):
+	case errors.Is(jetStreamErr, eventlog.ErrBoundsDiffer):
 		return "the voters differ in nats_stream_age or nats_stream_size: give each the same value on every voter, and restart the agents"
 	case jetStreamErr != nil:
 		return "the event stream does not work: " + jetStreamErr.Error() + "; check the voters with ganglion peers" + kept

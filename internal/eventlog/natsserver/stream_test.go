@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -33,7 +33,7 @@ func TestMisconfiguredOrUnreachableEventStreamCausesAWarning(t *testing.T) {
 		{[]gossip.Member{on, off, other}, true, true, refused, refused, "off on h2, h4:"},
 		{[]gossip.Member{on, off, other}, false, true, nil, nil, ""},
 		{[]gossip.Member{off, other}, false, true, nil, refused, "off on h2:"},
-		{[]gossip.Member{on}, true, true, events.ErrBoundsDiffer, nil, "differ in nats_stream_age"},
+		{[]gossip.Member{on}, true, true, eventlog.ErrBoundsDiffer, nil, "differ in nats_stream_age"},
 		{[]gossip.Member{on}, false, true, nil, refused, "do not reach the stream"},
 		{nil, false, false, nil, refused, "your NATS servers: Permissions Violation"},
 	} {
@@ -47,8 +47,8 @@ func TestMisconfiguredOrUnreachableEventStreamCausesAWarning(t *testing.T) {
 func TestNATSServerRestartsWithoutJetStreamAfterJetStreamFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, voters := newJetStreamControl(&ReplicaConfig{DiskFull: func() bool { return false }}), []string{"a"}
-		next := func() events.ServerConfig {
-			c := events.ServerConfig{ClusterPort: 6222}
+		next := func() eventlog.ServerConfig {
+			c := eventlog.ServerConfig{ClusterPort: 6222}
 			r.configure(&c, voters)
 			return c
 		}

@@ -6,11 +6,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 )
 
 // ejectionLog turns the ejections in a series of readings of the ingress's counts into events.
 type ejectionLog struct {
-	record func(events.Draft) events.Event
+	record func(eventlog.Draft) events.Event
 
 	counted map[topology.CopyKey]uint64 // the ejections of each copy in the last reading; nil before the first
 	open    map[topology.CopyKey]string // the id of the event of each ejection that has not ended
@@ -35,14 +36,14 @@ func (l *ejectionLog) recordChanges(reading []api.Traffic) {
 	for key, counts := range copies {
 		counted[key] = counts.Ejections
 		if _, open := l.open[key]; !open && (counts.Outlier || l.counted != nil && counts.Ejections > l.counted[key]) {
-			l.open[key] = l.record(events.New(subjectOf(key), ejectionEvent(counts.Hung))).ID
+			l.open[key] = l.record(eventlog.New(subjectOf(key), ejectionEvent(counts.Hung))).ID
 		}
 	}
 	l.counted = counted
 
 	for key, cause := range l.open {
 		if !copies[key].Outlier {
-			l.record(events.New(subjectOf(key), events.AppUndiverted{}).With(cause, 0))
+			l.record(eventlog.New(subjectOf(key), events.AppUndiverted{}).With(cause, 0))
 			delete(l.open, key)
 		}
 	}
@@ -55,4 +56,4 @@ func ejectionEvent(hung bool) events.AppDiverted {
 	return events.AppDiverted{Cause: events.DivertedForErrors, Reason: "it answers this host's ingress with status 5xx, and other copies work"}
 }
 
-func subjectOf(key topology.CopyKey) string { return events.AppSubject(key.App, strconv.Itoa(key.N)) }
+func subjectOf(key topology.CopyKey) string { return eventlog.AppSubject(key.App, strconv.Itoa(key.N)) }

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -172,7 +173,7 @@ type ErrorRateMonitor struct {
 
 	// WithoutCopy returns the apps that have no ready copy. Their failed requests say nothing about their next copy.
 	WithoutCopy func() []string
-	Record      func(events.Draft) events.Event // records the events of ejections
+	Record      func(eventlog.Draft) events.Event // records the events of ejections
 
 	mu     sync.Mutex
 	health TrafficHealth

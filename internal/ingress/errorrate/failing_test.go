@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 )
 
 // step is some readings, ten seconds apart, each with so many more requests.
@@ -103,7 +104,7 @@ func TestFailuresOfALostCopyAreForgotten(t *testing.T) {
 
 func TestEachEjectionIsAnEvent(t *testing.T) {
 	var got []string
-	log := ejectionLog{record: func(d events.Draft) events.Event {
+	log := ejectionLog{record: func(d eventlog.Draft) events.Event {
 		got = append(got, d.Subject+" "+d.Data.(events.Payload).EventType())
 		return events.Event{}
 	}}

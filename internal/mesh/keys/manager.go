@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -59,7 +60,7 @@ type Config struct {
 	Leading  func() bool                          // whether this host leads and has applied all earlier entries
 	Farewell func(topology.HostAssignments) error // called with this host's final assignments when the mesh has removed it
 	Changed  func()                               // called when Report would return something new
-	Emit     func(events.Draft)
+	Emit     func(eventlog.Draft)
 	Logger   *slog.Logger
 }
 
@@ -256,7 +257,7 @@ func (mgr *Manager) installCertificate(cert []byte) {
 
 	mgr.unsaved = true
 	mgr.saveIdentity()
-	mgr.cfg.Emit(events.New(events.HostSubject(mgr.cfg.Mesh.Self.Name), events.HostCertificateRenewed{
+	mgr.cfg.Emit(eventlog.New(eventlog.HostSubject(mgr.cfg.Mesh.Self.Name), events.HostCertificateRenewed{
 		Ends: mgr.id.Expires().UTC().Format(time.RFC3339), Expired: expired,
 	}))
 	mgr.cfg.Changed()

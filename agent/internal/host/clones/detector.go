@@ -25,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -62,7 +63,7 @@ type Config struct {
 	Pool      *gossip.Pool
 	Links     *mesh.HostConnections
 	Notes     *mesh.HostWarnings
-	Emit      func(events.Draft)
+	Emit      func(eventlog.Draft)
 	EndCopies func(context.Context) error  // stops all copies of this host, and waits for them
 	Save      func(IdentityConflict) error // stores the record for the next run of the agent
 }
@@ -204,7 +205,7 @@ func (d *CloneDetector) NoteDuplicate(cloneAddr string, resolved bool) {
 		"which runs nothing; give the copy an identity of its own there: ganglion join --name NEW-NAME",
 		d.cfg.Self.Name, d.cfg.Self.Addr(), cloneAddr)
 	if d.clone.record(text) {
-		d.cfg.Emit(events.New(events.HostSubject(d.cfg.Self.Name), events.HostSuspect{Reason: text}))
+		d.cfg.Emit(eventlog.New(eventlog.HostSubject(d.cfg.Self.Name), events.HostSuspect{Reason: text}))
 	}
 	d.cfg.Notes.Set(troubles.HostIdentity, "identity", text)
 }
@@ -249,7 +250,7 @@ func (d *CloneDetector) giveUpIdentity(ctx context.Context, conflict IdentityCon
 	d.givingUp.Store(true)
 	text := conflict.Explain(d.cfg.Self.Identity)
 	d.cfg.Notes.Set(troubles.HostIdentity, "identity", text)
-	d.cfg.Emit(events.New(events.HostSubject(d.cfg.Self.Name), events.HostSuspect{Reason: text}))
+	d.cfg.Emit(eventlog.New(eventlog.HostSubject(d.cfg.Self.Name), events.HostSuspect{Reason: text}))
 	if err := d.cfg.EndCopies(ctx); err != nil {
 		return nil // the agent is stopping, and will find the conflict again after its restart
 	}

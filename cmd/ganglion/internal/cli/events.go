@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 )
 
 func eventsCommand(c *cli) *cobra.Command {
@@ -61,7 +62,7 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 func eventQuery(follow bool, since time.Duration, args []string) (client.EventOptions, error) {
 	query := client.EventOptions{Follow: follow, Since: since}
 	if len(args) == 1 {
-		if _, err := events.CompileFilter(args[0]); err != nil {
+		if _, err := subjects.CompileFilter(args[0]); err != nil {
 			return query, usagef("events: %w", err)
 		}
 		query.Filter = args[0]

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -282,7 +282,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 			}
 			filter = "reflex." + name + ".>"
 		}
-		if _, err := events.CompileFilter(filter); err != nil {
+		if _, err := subjects.CompileFilter(filter); err != nil {
 			return usagef("reflex history: %w", err)
 		}
 
