@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/network"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -61,8 +61,8 @@ type Agent struct {
 // admittedIdentity is the identity with which a host becomes a member.
 type admittedIdentity struct {
 	id       *trust.Identity
-	founding []topology.Command // the commands that create a new mesh; nil for a host that joins
-	done     chan error         // receives the result of newMember; may be nil
+	founding []state.Command // the commands that create a new mesh; nil for a host that joins
+	done     chan error      // receives the result of newMember; may be nil
 }
 
 // ErrConfig is wrapped by the error of New for an invalid Config.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -23,7 +24,7 @@ type assignmentStore struct {
 // storedAssignments is the file with the last accepted assignments and the list of copy
 // directories. One file keeps the two consistent.
 type storedAssignments struct {
-	topology.HostAssignments
+	state.HostAssignments
 	Kept appCreationIndexByCopy `json:"kept,omitempty"`
 	// Retired lists the directories that no copy may use again, until they are in the trash.
 	Retired []topology.CopyKey `json:"retired,omitempty"`
@@ -61,7 +62,7 @@ func (s *assignmentStore) setCurrent(stored storedAssignments) {
 	s.cur.Store(&stored)
 }
 
-func (s *assignmentStore) Current() topology.HostAssignments {
+func (s *assignmentStore) Current() state.HostAssignments {
 	return s.stored().HostAssignments
 }
 

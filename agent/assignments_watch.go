@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -38,8 +38,8 @@ type assignmentWatch struct {
 	warnings          *mesh.HostWarnings
 	log               *slog.Logger
 
-	apply     func(now, before topology.HostAssignments) // carries out new assignments
-	onConfirm func()                                     // called whenever the mesh has confirmed the current assignments
+	apply     func(now, before state.HostAssignments) // carries out new assignments
+	onConfirm func()                                  // called whenever the mesh has confirmed the current assignments
 }
 
 // run follows the assignments until ctx ends. The first read goes to the leader, because a
@@ -134,7 +134,7 @@ func startCopiesAfterLeaderTimeout(ctx context.Context, hasNameConflict func() b
 }
 
 // readFromLeader reads the current assignments from the leader.
-func (w *assignmentWatch) readFromLeader(ctx context.Context) (topology.HostAssignments, error) {
+func (w *assignmentWatch) readFromLeader(ctx context.Context) (state.HostAssignments, error) {
 	if w.leader.Leading() {
 		return w.raft.LinearizableAssignments(ctx, w.self.Name)
 	}
@@ -143,7 +143,7 @@ func (w *assignmentWatch) readFromLeader(ctx context.Context) (topology.HostAssi
 
 // awaitNewer waits for newer assignments, with a timeout. It asks the leader first, then another
 // voter or this host's own log.
-func (w *assignmentWatch) awaitNewer(ctx context.Context) (topology.HostAssignments, error) {
+func (w *assignmentWatch) awaitNewer(ctx context.Context) (state.HostAssignments, error) {
 	n := w.raft.Node()
 	if n == nil || !w.leader.Leading() {
 		assigned, err := w.readFromVoters(ctx, url.Values{})
@@ -158,15 +158,15 @@ func (w *assignmentWatch) awaitNewer(ctx context.Context) (topology.HostAssignme
 }
 
 // readFromVoters asks voters for the assignments, the likeliest leader first.
-func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (topology.HostAssignments, error) {
+func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (state.HostAssignments, error) {
 	q.Set("host", w.self.Name)
 	cur := w.assignments.Current()
 	q.Set("era", strconv.FormatUint(cur.Era, 10))
 	q.Set("index", strconv.FormatUint(cur.Index, 10))
 	q.Set("term", strconv.FormatUint(cur.Term, 10))
-	var answer *topology.HostAssignments
+	var answer *state.HostAssignments
 	if err := w.router.Read(ctx, "/v1/slice", q, &answer); err != nil {
-		return topology.HostAssignments{}, err
+		return state.HostAssignments{}, err
 	}
 	if answer == nil { // nothing has changed
 		return cur, nil
@@ -175,7 +175,7 @@ func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (top
 }
 
 // accept stores and applies the given assignments if they are newer than the current ones.
-func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
+func (w *assignmentWatch) accept(assigned state.HostAssignments) error {
 	w.assignments.mu.Lock()
 	defer w.assignments.mu.Unlock()
 	if assigned.MeshID != w.self.MeshID() || assigned.Host != w.self.Name {
@@ -196,7 +196,7 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 	}
 
 	dirs := w.assignments.stored().Kept
-	if topology.RecoveryCountInLogIndex(assigned.Index) > topology.RecoveryCountInLogIndex(cur.Index) {
+	if state.RecoveryCountInLogIndex(assigned.Index) > state.RecoveryCountInLogIndex(cur.Index) {
 		// The Raft log has been through disaster recovery and may have lost apps. Those apps would look deleted, and their
 		// data would be purged. Prevent that by forgetting the list of data directories.
 		dirs = nil
@@ -217,7 +217,7 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 // areAssignmentsOlder reports whether a is older than b, and so must not replace it. It first compares the era, a counter
 // that rises when the mesh is restored from a backup. Within one era, a lower Raft index is older, since voters serve only
 // committed state. A lower term also counts as older, because the voter that sent it is out of touch with the leader.
-func areAssignmentsOlder(a, b topology.HostAssignments) bool {
+func areAssignmentsOlder(a, b state.HostAssignments) bool {
 	if a.Era != b.Era {
 		return a.Era < b.Era
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -253,7 +254,7 @@ var endpoints = []struct {
 	{"POST /v1/one-offs/{app}", "/v1/one-offs/none", nil, "handed-on operator local"},
 	{"POST /v1/one-offs/{app}/{host}/{id}", "/v1/one-offs/none/none/1", nil, "handed-on operator local"},
 	{"POST /v1/local/one-offs/{app}/{id}", "/v1/local/one-offs/none/1", nil, "handed-on operator local"},
-	{"POST /v1/one-off-ends", "", topology.EndOneOff{Host: "h2"}, "host"},
+	{"POST /v1/one-off-ends", "", state.EndOneOff{Host: "h2"}, "host"},
 	{"POST /v1/cp/{app}", "/v1/cp/none", nil, "handed-on operator local"},
 	{"POST /v1/local/cp/{app}/{n}", "/v1/local/cp/none/0", nil, "handed-on operator local"},
 	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""},      // only the host that a copy moves to
@@ -430,7 +431,7 @@ func TestRemovedHostIsTurnedAwayAndCanLeave(t *testing.T) {
 	held.mu.Lock()
 	defer held.mu.Unlock()
 	s := h1.agent.member.Load()
-	res, err := s.raft.Node().Apply(t.Context(), topology.Command{RemoveHost: &topology.RemoveHost{Name: "h2", ID: h2.agent.member.Load().self.ID()}})
+	res, err := s.raft.Node().Apply(t.Context(), state.Command{RemoveHost: &state.RemoveHost{Name: "h2", ID: h2.agent.member.Load().self.ID()}})
 	if err != nil || res.Err != nil {
 		t.Fatal(err, res.Err)
 	}

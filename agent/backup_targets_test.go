@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -170,7 +171,7 @@ func TestLostMeshReturnsFromItsBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := topology.ReadBackup(bytes.NewReader(file))
+	b, err := state.ReadBackup(bytes.NewReader(file))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -55,7 +56,7 @@ func (d *rebootDetector) hasRebooted() bool { return d.last.Boot != "" && d.last
 
 // recordBoot emits HostBooted if the previous agent ran in another boot, and saves the current boot id. It must run before
 // any copy starts.
-func (d *rebootDetector) recordBoot(log *eventLog, assigned topology.HostAssignments) {
+func (d *rebootDetector) recordBoot(log *eventLog, assigned state.HostAssignments) {
 	if d.hasRebooted() && assigned.Host != "" {
 		booted := events.HostBooted{Clean: d.last.Stopped}
 		if !d.last.Stopped {
@@ -78,7 +79,7 @@ func (d *rebootDetector) saveBootRecord(cleanShutdown bool) {
 }
 
 // takeBootEventID returns the id of the boot event if this is the copy's first start after a reboot, and "" otherwise.
-func (d *rebootDetector) takeBootEventID(p topology.Placement) string {
+func (d *rebootDetector) takeBootEventID(p state.Placement) string {
 	found, _ := d.bootEventIDs.LoadAndDelete(copyStartedByBoot{p.Key(), p.Generation})
 	id, _ := found.(string)
 	return id

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates"
 )
 
@@ -14,12 +14,12 @@ func (m *meshMember) certificatesConfig() certificates.Config {
 	return certificates.Config{
 		Host: m.self.Name, Vault: m.secrets.vault, Dialer: m.cfg.network(), Logger: m.log,
 		AllowRun: m.cfg.AllowRun, HookTag: fmt.Sprintf("dns-%.6x", sha256.Sum256([]byte(m.cfg.DataDir))),
-		Sealer: func(ctx context.Context, state *topology.State) (certificates.Seal, error) {
+		Sealer: func(ctx context.Context, state *state.State) (certificates.Seal, error) {
 			sealer, err := m.secrets.vault.Sealer(ctx, state)
 			return sealer.Seal, err
 		},
-		Ingresses: func(state *topology.State) (list []certificates.Ingress) {
-			for _, host := range topology.IngressHosts(state) {
+		Ingresses: func(st *state.State) (list []certificates.Ingress) {
+			for _, host := range state.IngressHosts(st) {
 				if r, ok := m.leader.Reports().Of(host, time.Now()).Current(); ok {
 					list = append(list, certificates.Ingress{IP: r.Addr, Ready: r.Ingress != nil && r.Ingress.Ready})
 				}

@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
@@ -78,7 +78,7 @@ type Config struct {
 	// ReflexAddresses lists the networks in which a reflex rule may give this host a floating IP address. It maps each
 	// network to the interface to use, such as 10.0.0.0/24 to eth0.
 	ReflexAddresses map[string]string
-	Lease           topology.Timers // the lease timers of singletons; default topology.DefaultTimers
+	Lease           state.Timers // the lease timers of singletons; default state.DefaultTimers
 
 	// NATSStream keeps events in a JetStream stream. The stream is on the voters, or on the external servers if the NATS
 	// field lists any.
@@ -119,11 +119,11 @@ type Seams struct {
 	Network Network         // replaces TCP for listening on and dialling mesh ports
 	Gossip  GossipTransport // replaces the network transport of gossip
 	Driver  workload.Driver
-	Local   net.Listener                   // replaces the Unix socket of the local API; the agent closes it
-	Accept  func(topology.HostAssignments) // called with all accepted assignments, in order, before they are applied
+	Local   net.Listener                // replaces the Unix socket of the local API; the agent closes it
+	Accept  func(state.HostAssignments) // called with all accepted assignments, in order, before they are applied
 	// Serve simulates a voter that serves wrong assignments. If it returns true, the voter at once sends the returned
 	// assignments to the given host.
-	Serve func(host string) (topology.HostAssignments, bool)
+	Serve func(host string) (state.HostAssignments, bool)
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
@@ -259,7 +259,7 @@ func (c *Config) validate() error {
 	if err := reflexer.CheckAddresses(c.ReflexAddresses); err != nil {
 		return err
 	}
-	if err := topology.HostPaths(c.HostPaths).Check(); err != nil {
+	if err := state.HostPaths(c.HostPaths).Check(); err != nil {
 		return err
 	}
 	return c.Lease.Check()
@@ -294,8 +294,8 @@ func (c *Config) fillDefaults() error {
 	if c.PortRange == [2]int{} {
 		c.PortRange = [2]int{20000, 29999}
 	}
-	if c.Lease == (topology.Timers{}) {
-		c.Lease = topology.DefaultTimers()
+	if c.Lease == (state.Timers{}) {
+		c.Lease = state.DefaultTimers()
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

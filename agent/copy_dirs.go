@@ -3,6 +3,7 @@ package agent
 import (
 	"maps"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -16,7 +17,7 @@ type appCreationIndexByCopy map[topology.CopyKey]uint64
 // withAssignedCopies returns a new list that also has the directories that the assignments use, including shared volumes of
 // other apps. It never overwrites a known Raft index. So if an app is deleted and declared again, its old directory is still
 // recognised as stale.
-func (c appCreationIndexByCopy) withAssignedCopies(placed []topology.Assignment) appCreationIndexByCopy {
+func (c appCreationIndexByCopy) withAssignedCopies(placed []state.Assignment) appCreationIndexByCopy {
 	next := maps.Clone(c)
 	if next == nil {
 		next = appCreationIndexByCopy{}

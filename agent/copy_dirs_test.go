@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -22,8 +23,8 @@ import (
 // mesh or an older agent left it, or if a restore brought the app back.
 func TestOnlyDataOfDeletedAppsIsStale(t *testing.T) {
 	db := topology.CopyKey{App: "db"}
-	placed := func(created uint64) []topology.Assignment {
-		return []topology.Assignment{{Placement: topology.Placement{App: "db"}, Created: created}}
+	placed := func(created uint64) []state.Assignment {
+		return []state.Assignment{{Placement: state.Placement{App: "db"}, Created: created}}
 	}
 	for _, c := range []struct {
 		name    string

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -86,7 +87,7 @@ func (c *copyEventRecorder) causingEventID(e copies.Event) string {
 		return "" // skip the lookup, so that it does not delay the restart after an exit
 	}
 	assigned := c.assignments.Current()
-	i := slices.IndexFunc(assigned.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })
+	i := slices.IndexFunc(assigned.Assignments, func(a state.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })
 	if i < 0 {
 		return ""
 	}

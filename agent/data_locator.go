@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -27,7 +28,7 @@ func (l *dataLocator) transferEndpoint(host string, id uint64) (*http.Client, st
 
 // mirrorSyncEndpoint returns the client and URL with which a mirror's host fetches an update from the host that has the
 // copy's data.
-func (l *dataLocator) mirrorSyncEndpoint(o topology.MirrorOrder) (*http.Client, string, error) {
+func (l *dataLocator) mirrorSyncEndpoint(o state.MirrorOrder) (*http.Client, string, error) {
 	return l.bulkTransferEndpoint(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
 }
 

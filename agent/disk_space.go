@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
@@ -72,5 +72,5 @@ func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
 		return nil
 	}
 	return mesh.WarningsFromTexts(troubles.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: delete them with ganglion exec, or update the app",
-		most.App, topology.DataSize(most.Scratch), most.ScratchDir))
+		most.App, state.DataSize(most.Scratch), most.ScratchDir))
 }

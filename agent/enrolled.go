@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -87,7 +87,7 @@ func (a *Agent) checkIdentityName(id *trust.Identity) error {
 
 // loadFoundingCommands reads the file with the initial Raft commands of a new mesh, which its first host must commit. If
 // this host already has assignments, those commands have been committed, so a damaged file is set aside without an error.
-func (a *Agent) loadFoundingCommands(id *trust.Identity) (cmds []topology.Command, err error) {
+func (a *Agent) loadFoundingCommands(id *trust.Identity) (cmds []state.Command, err error) {
 	path := a.store.path(fileFounding)
 	if err = durable.Read(path, fileFormat, &cmds); err == nil {
 		err = enrolment.CheckBootstrapCommands(id, cmds)

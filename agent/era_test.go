@@ -3,17 +3,17 @@ package agent
 import (
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // A later era is newer at any index and term, because a restore or a recovery may reset both.
 // Within an era neither may fall.
 func TestRestoredStateIsNewerRegardlessOfIndex(t *testing.T) {
-	at := func(era, term, index uint64) topology.HostAssignments {
-		return topology.HostAssignments{Era: era, Term: term, Index: index}
+	at := func(era, term, index uint64) state.HostAssignments {
+		return state.HostAssignments{Era: era, Term: term, Index: index}
 	}
 	for _, c := range []struct {
-		a, b  topology.HostAssignments
+		a, b  state.HostAssignments
 		older bool // a than b
 	}{
 		{at(2, 1, 5), at(1, 9, 500), false},

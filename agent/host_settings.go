@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
@@ -38,11 +38,11 @@ type hostBlockState struct {
 
 // settingsReport returns what the leader needs to know of this host's settings: the revision in effect, and the keys that
 // are set locally. It returns nil if the host does not accept central settings.
-func (s hostBlockState) settingsReport(appliedRevision uint64) *topology.SettingsReport {
+func (s hostBlockState) settingsReport(appliedRevision uint64) *state.SettingsReport {
 	if s.localConfig == nil {
 		return nil
 	}
-	return &topology.SettingsReport{Given: appliedRevision, Own: s.source.Own}
+	return &state.SettingsReport{Given: appliedRevision, Own: s.source.Own}
 }
 
 // withHostBlock returns the Config with the centrally declared settings merged in. Values that are set locally take
@@ -66,7 +66,7 @@ func (c Config) withHostBlock(h intent.Host) Config {
 	setUnlessConfiguredLocally(&c, "nats_stream", &c.NATSStream, h.NATSStream)
 	setUnlessConfiguredLocally(&c, "nats_stream_age", &c.NATSStreamBounds.Age, h.NATSStreamAge.Std())
 	setUnlessConfiguredLocally(&c, "nats_stream_size", &c.NATSStreamBounds.Bytes, int64(h.NATSStreamSize))
-	c.Labels = topology.Overlaid(h.Labels, c.Labels)
+	c.Labels = state.Overlaid(h.Labels, c.Labels)
 	return c
 }
 

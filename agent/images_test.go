@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
@@ -195,8 +196,8 @@ func signedImage(t *testing.T, h *host) {
 // would fetch all layers, and try to unpack them again and again.
 func TestOnlyHostsThatRunImagesPrefetchThem(t *testing.T) {
 	layer := "sha256:" + strings.Repeat("1", 64)
-	assigned := topology.HostAssignments{Packages: []topology.Package{
-		{Artifact: noPackage, Kind: topology.PackageImage, Next: true}, {Artifact: layer, Kind: topology.PackageLayer},
+	assigned := state.HostAssignments{Packages: []state.Package{
+		{Artifact: noPackage, Kind: state.PackageImage, Next: true}, {Artifact: layer, Kind: state.PackageLayer},
 	}}
 	for runs, want := range map[bool][]packages.Ref{true: {{Digest: artifact.Digest(noPackage), Image: true}}, false: nil} {
 		w := packages.DesiredPackages{Pinned: map[artifact.Digest]bool{}}

@@ -4,7 +4,7 @@ import (
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -30,21 +30,21 @@ func (m *meshMember) inspect(req api.InspectRequest) (answer api.Inspection) {
 }
 
 // findLack looks for the user and the program as the drivers do at a start.
-func findLack(needs topology.Needs) topology.Lack {
+func findLack(needs state.Needs) state.Lack {
 	if needs.User != "" {
 		if _, err := program.LookupUser(needs.User); err != nil {
-			return topology.LacksUser
+			return state.LacksUser
 		}
 	}
 	if needs.Program != "" {
 		spec := workload.Spec{Env: map[string]string{"PATH": needs.Path}}
 		if _, err := program.FindExecutable(spec, needs.Program, "/"); err != nil {
-			return topology.LacksProgram
+			return state.LacksProgram
 		}
 	}
 	if needs.Dir != "" {
 		if _, err := os.Stat(program.ResolveUnicodePath(needs.Dir)); os.IsNotExist(err) {
-			return topology.LacksDir
+			return state.LacksDir
 		}
 	}
 	return ""

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // newKeyManager builds the part that renews this host's certificate and follows rotations of the gossip key.
-func newKeyManager(m *meshMember, onHostRemoved func(topology.HostAssignments) error) *keys.Manager {
+func newKeyManager(m *meshMember, onHostRemoved func(state.HostAssignments) error) *keys.Manager {
 	seeds := make([]string, len(m.cfg.Seeds))
 	for i, seed := range m.cfg.Seeds {
 		seeds[i] = address.WithPort(seed, DefaultPorts().Mesh)

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -95,10 +95,10 @@ func (h *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after ti
 		return tick.Next > 0, tick.Next
 	}
 
-	leaseDurations := make(map[topology.LeaseRef]time.Duration, len(held))
+	leaseDurations := make(map[state.LeaseRef]time.Duration, len(held))
 	var longest time.Duration
 	for _, l := range held {
-		leaseDurations[topology.LeaseRef{App: l.App, Token: l.Token}] = l.Hold
+		leaseDurations[state.LeaseRef{App: l.App, Token: l.Token}] = l.Hold
 		longest = max(longest, l.Hold)
 	}
 	h.requests.Go(func() {
@@ -109,7 +109,7 @@ func (h *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after ti
 	return true, tick.Next
 }
 
-func (h *leaseHolder) tick(now time.Duration, held []topology.HeldLease) leases.RenewalPlan {
+func (h *leaseHolder) tick(now time.Duration, held []state.HeldLease) leases.RenewalPlan {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.holder.PlanRenewals(now, held)
@@ -117,7 +117,7 @@ func (h *leaseHolder) tick(now time.Duration, held []topology.HeldLease) leases.
 
 // renew requests a renewal and extends the leases. A deadline counts from when the request was
 // sent, never from the answer.
-func (h *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sentAt leases.RenewalAttempt, leaseDurations map[topology.LeaseRef]time.Duration) {
+func (h *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sentAt leases.RenewalAttempt, leaseDurations map[state.LeaseRef]time.Duration) {
 	renewed, err := h.requestRenewal(ctx, req)
 	if err != nil {
 		h.log.Debug("renew leases", "error", err)
@@ -142,15 +142,15 @@ func (h *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sentAt le
 
 // extend passes a lease's new deadline to the component that enforces it. That is the address manager for a floating IP
 // address, and the copy manager for a singleton.
-func (h *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until time.Duration) error {
-	if topology.IsAddress(ref.App) {
+func (h *leaseHolder) extend(ctx context.Context, ref state.LeaseRef, until time.Duration) error {
+	if state.IsAddress(ref.App) {
 		return h.reflexes.Addresses().Extend(ref.App, ref.Token, until)
 	}
 	return h.copies.ExtendLease(ctx, ref.App, ref.Token, until)
 }
 
 // requestRenewal sends a renewal to the leader, through another voter if the leader is unreachable.
-func (h *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]topology.LeaseRef, error) {
+func (h *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]state.LeaseRef, error) {
 	if h.leader.Leading() {
 		return h.leader.RenewLeases(ctx, req, h.self.ID())
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -33,7 +33,7 @@ func TestActionBudgetTokenIsNotGrantedTwice(t *testing.T) {
 		return nil
 	})
 	loan, _, err := borrow(1) // with key 1
-	if err != nil || loan.Tokens != 1 || loan.ID == 0 || loan.TimeMS != topology.BudgetTokenLifetime.Milliseconds() {
+	if err != nil || loan.Tokens != 1 || loan.ID == 0 || loan.TimeMS != state.BudgetTokenLifetime.Milliseconds() {
 		t.Fatalf("borrowed %+v, %v", loan, err)
 	}
 	if again, why, err := borrow(1); err != nil || again.Tokens != 0 || !strings.Contains(why, "1 of 1") {

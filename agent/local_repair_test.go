@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -134,8 +135,8 @@ func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 		}
 	}
 
-	forged := topology.New().ToRestoreCommand()
-	forged.Reflexes = []topology.Reflex{{Spec: intent.Intents{Reflexes: []intent.Reflex{changedRule}}.Normalize().Reflexes[0]}}
+	forged := state.New().ToRestoreCommand()
+	forged.Reflexes = []state.Reflex{{Spec: intent.Intents{Reflexes: []intent.Reflex{changedRule}}.Normalize().Reflexes[0]}}
 	if err := writer.Post(t.Context(), "/v1/restore", nil, api.RestoreRequest{Restore: forged, Check: true}, nil); !isDenied(err) {
 		t.Errorf("a snapshot with another rule: %v", err)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/upgrade"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
@@ -16,7 +16,7 @@ import (
 // nil once the work has started. An error fails the whole operation. Each run of the agent calls it at most once per
 // instruction, so a restarted agent repeats a pending instruction. If the upgrade was rolled back, the repeated call returns
 // the reason.
-type MaintenanceFunc func(context.Context, topology.MaintenanceOrder) error
+type MaintenanceFunc func(context.Context, state.MaintenanceOrder) error
 
 // newMaintenanceRunner builds the component that reboots or upgrades this host when the leader asks for it. The package
 // cache must be open.
@@ -64,7 +64,7 @@ func rebootStep(cfg *Config) maintenance.Step {
 	if _, err := os.Stat(pid1.Socket); err != nil || os.Geteuid() != 0 {
 		return maintenance.Step{Refusal: "a reboot needs systemd and an agent that runs as root; drain the host and reboot it by hand"}
 	}
-	return maintenance.Step{Do: func(ctx context.Context, _ topology.MaintenanceOrder) error { return pid1.Reboot(ctx) }}
+	return maintenance.Step{Do: func(ctx context.Context, _ state.MaintenanceOrder) error { return pid1.Reboot(ctx) }}
 }
 
 // installedPackageFormat returns the format of the package that ganglion was installed from, deb or rpm. It is empty if this

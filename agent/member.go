@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -74,8 +75,8 @@ type meshMember struct {
 	cfg           *Config
 	store         *store
 	driver        hostDriver
-	metricsServer *metricsServer     // serves metrics and health; nil if the setting http is off
-	founding      []topology.Command // the commands that a new mesh must still commit
+	metricsServer *metricsServer  // serves metrics and health; nil if the setting http is off
+	founding      []state.Command // the commands that a new mesh must still commit
 	log           *slog.Logger
 
 	// This host's identity and its networking: ports, gossip, Raft and connections to other hosts.
@@ -330,7 +331,7 @@ func (m *meshMember) commitMeshCreation(ctx context.Context) error {
 	var retry sleep.Backoff
 	for _, cmd := range m.founding {
 		for {
-			var res topology.Result
+			var res state.Result
 			err := consensus.ErrStopped
 			node := m.raft.Node() // fetched on each attempt, because the Raft node is replaced after a failure
 			if node != nil {
@@ -361,7 +362,7 @@ const partAssignments = "assignments"
 // applyAssignments passes new assignments to every component of the agent. Two steps come before any copy starts or stops.
 // Needed packages are protected from eviction. Self-healing rules are notified, so that they do not mistake the deployment
 // for a failure.
-func (m *meshMember) applyAssignments(assigned, previous topology.HostAssignments) {
+func (m *meshMember) applyAssignments(assigned, previous state.HostAssignments) {
 	_ = m.panics.Do(partAssignments, assigned, func() { // the guard reports a panic, and the next assignments are still applied
 		m.cache.updateWantedPackages()
 		m.secrets.cache.SetAssignments(assigned)

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -101,7 +101,7 @@ func (ms *metricsServer) Snapshot() *metrics.Snapshot {
 	return s
 }
 
-func meshMetrics(input troubles.Input, obs topology.Observations, peers []consensus.Peer) *metrics.MeshSnapshot {
+func meshMetrics(input troubles.Input, obs state.Observations, peers []consensus.Peer) *metrics.MeshSnapshot {
 	out := &metrics.MeshSnapshot{
 		Apps: input.Apps, Hosts: map[string]bool{}, GateClosed: obs.GateShut, BackupChores: input.Mesh.BackupChores, Addresses: input.Mesh.Addresses,
 		Verdict: troubles.Diagnose(input, time.Now()),
@@ -122,7 +122,7 @@ func meshMetrics(input troubles.Input, obs topology.Observations, peers []consen
 
 // reflexesOf lists the self-healing rules (reflexes) that are assigned to a host. A rule that belongs to an app appears once
 // for each of the app's copies.
-func reflexesOf(a topology.HostAssignments) (out []metrics.Reflex) {
+func reflexesOf(a state.HostAssignments) (out []metrics.Reflex) {
 	for _, r := range a.Reflexes {
 		out = append(out, metrics.Reflex{Name: r.Name})
 	}

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
@@ -75,13 +76,13 @@ func (m *meshMember) newDumpLoader() *dumps.Loader {
 }
 
 // reportRestoreResult sends the leader the result of verifying a backup or of loading a dump.
-func (m *meshMember) reportRestoreResult(ctx context.Context, id uint64, result topology.ProofResult) error {
-	return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
+func (m *meshMember) reportRestoreResult(ctx context.Context, id uint64, result state.ProofResult) error {
+	return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, state.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
 }
 
 // backupRepository returns the restic repository of a backup target, once this host has the target's secrets. It serves the
 // work for one app. The errors of that work reach operators who may see only that app, so they do not name the location.
-func (m *meshMember) backupRepository(ctx context.Context, target topology.TargetOrder) (restic.Repository, error) {
+func (m *meshMember) backupRepository(ctx context.Context, target state.TargetOrder) (restic.Repository, error) {
 	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
 	repo, err := backups.Repository(target, func(name string, version int) ([]byte, error) {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/notifier"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -17,13 +17,13 @@ func (m *meshMember) newNotifier() *notifier.Notifier {
 	return notifier.New(notifier.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Secret: m.secrets.vault.Open, Guard: m.panics, Logger: m.log,
 		Read: m.healthInput,
-		Load: func() (own map[string][]topology.Alert) {
+		Load: func() (own map[string][]state.Alert) {
 			if err := durable.ReadOrQuarantine(m.store.path(fileAlerts), fileFormat, &own, m.log, "a webhook may miss the end of a trouble"); err != nil {
 				return nil
 			}
 			return own
 		},
-		Save: func(own map[string][]topology.Alert) error {
+		Save: func(own map[string][]state.Alert) error {
 			if len(own) == 0 {
 				return m.store.remove(fileAlerts)
 			}
@@ -34,7 +34,7 @@ func (m *meshMember) newNotifier() *notifier.Notifier {
 
 // healthInput returns the leader's view of the mesh, its hosts and its apps. The result ok is false if this host is not the
 // leader. It is also false just after an election, because every app looks degraded until the hosts have reported.
-func (m *meshMember) healthInput(ctx context.Context, state *topology.State) (input troubles.Input, ok bool) {
+func (m *meshMember) healthInput(ctx context.Context, state *state.State) (input troubles.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
 		input.Mesh, input.Hosts, input.Apps = m.api.MeshOverview(ctx, state)
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -72,7 +72,7 @@ func (pc *packageCache) open() error {
 func (pc *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packages.OldVersionPackage, error) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
-	var list []topology.RollbackOnlyPackage
+	var list []state.RollbackOnlyPackage
 	if err := pc.connections.Client(pc.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (pc *packageCache) updateWantedPackages() {
 }
 
 // addAssignedPackages adds the packages that this host's copies run from, or soon will.
-func (pc *packageCache) addAssignedPackages(w *packages.DesiredPackages, assigned topology.HostAssignments) {
+func (pc *packageCache) addAssignedPackages(w *packages.DesiredPackages, assigned state.HostAssignments) {
 	add := func(run intent.Run, unpack bool) {
 		ref, ok, err := packages.RefOf(run)
 		if !ok || err != nil {
@@ -119,14 +119,14 @@ func (pc *packageCache) addAssignedPackages(w *packages.DesiredPackages, assigne
 	for _, a := range assigned.IncludingBackupTestCopies() {
 		add(a.Spec.Run, true)
 		for _, source := range a.Spec.Sources() {
-			add(topology.Package{Artifact: source}.Run(), true)
+			add(state.Package{Artifact: source}.Run(), true)
 		}
 		for _, b := range a.Borrowed {
-			add(topology.Package{Artifact: b.Source}.Run(), true)
+			add(state.Package{Artifact: b.Source}.Run(), true)
 		}
 	}
 	for _, p := range assigned.Packages {
-		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || pc.runsImages))
+		add(p.Run(), p.Next && (p.Kind != state.PackageImage || pc.runsImages))
 	}
 }
 
@@ -149,28 +149,28 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 		}
 	}
 
-	var all []topology.Package
-	state := node.State()
-	mirrored := map[topology.Package]bool{} // packages of mirrored apps; every voter stores them, as any may be the last survivor
-	for _, app := range state.Apps() {
+	var all []state.Package
+	st := node.State()
+	mirrored := map[state.Package]bool{} // packages of mirrored apps; every voter stores them, as any may be the last survivor
+	for _, app := range st.Apps() {
 		list := app.Packages()
-		if all = append(all, list...); hasMirror(state, app) {
+		if all = append(all, list...); hasMirror(st, app) {
 			for _, p := range list {
 				mirrored[p] = true
 			}
 		}
 	}
-	all = append(all, state.AlwaysRetainedPackages()...)
+	all = append(all, st.AlwaysRetainedPackages()...)
 
 	// The leader runs these user-supplied programs. Every voter stores their binaries, so that a new leader need not
 	// download them first.
-	for _, p := range state.Programs() {
+	for _, p := range st.Programs() {
 		if d, ok := p.Binaries[runtime.GOARCH]; ok {
 			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
 		}
 	}
 	// Every voter stores the packages of a rolling upgrade, so that they stay available while any one voter restarts.
-	if m := state.Maintenance(); m.Active() {
+	if m := st.Maintenance(); m.Active() {
 		for _, p := range m.Packages {
 			if d, err := artifact.ParseDigest(p.Digest); err == nil {
 				w.Stored = append(w.Stored, packages.Ref{Digest: d})
@@ -179,7 +179,7 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 	}
 
 	earlier := map[artifact.Digest]bool{}
-	for _, p := range topology.RollbackOnlyPackages(state, topology.Observations{}) {
+	for _, p := range state.RollbackOnlyPackages(st, state.Observations{}) {
 		earlier[artifact.Digest(p.Digest)] = true
 	}
 
@@ -202,7 +202,7 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 }
 
 // hasMirror reports whether an app, or a member of its group, has a mirror.
-func hasMirror(state *topology.State, app topology.App) bool {
+func hasMirror(state *state.State, app state.App) bool {
 	members := []string{app.Spec.Name}
 	if group := state.ColocationGroup(app.Spec.Name); group != nil {
 		members = group.Apps
@@ -240,7 +240,7 @@ func (pc *packageCache) run(ctx context.Context) error {
 
 // programArch fetches a package, and returns the architecture that its program needs, or "" for any. It does not unpack the
 // package, because only a host with a copy can verify its signature.
-func (pc *packageCache) programArch(ctx context.Context, p topology.PackagedProgram) (string, error) {
+func (pc *packageCache) programArch(ctx context.Context, p state.PackagedProgram) (string, error) {
 	ref, _, err := packages.RefOf(p.Run())
 	if err != nil {
 		return "", err
@@ -335,7 +335,7 @@ func (pc *packageCache) verifyBeforeUnpack(_ context.Context, d artifact.Digest)
 	return pc.verifySignature(d, *sig)
 }
 
-func (pc *packageCache) verifySignature(d artifact.Digest, recorded topology.Signature) error {
+func (pc *packageCache) verifySignature(d artifact.Digest, recorded state.Signature) error {
 	key, err := signature.ParseKey(recorded.Key)
 	if err != nil {
 		return fmt.Errorf("%w: the key that let in package %s: %w", artifact.ErrRefused, d.Short(), err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
@@ -49,15 +50,15 @@ func TestRetriedPermitRequestChargesTheActionBudgetOnlyOnce(t *testing.T) {
 			t.Fatalf("drain: %+v, %v", permit, err)
 		}
 	}
-	state := m.raft.Node().State()
-	if host, _ := state.Host("h1"); host.Drain == topology.DrainNone || len(state.ActionBudgetGrants()) != 1 || state.ActionBudgetGrants()[0].Used != 1 {
-		t.Errorf("host %+v, charged %+v", host, state.ActionBudgetGrants())
+	st := m.raft.Node().State()
+	if host, _ := st.Host("h1"); host.Drain == topology.DrainNone || len(st.ActionBudgetGrants()) != 1 || st.ActionBudgetGrants()[0].Used != 1 {
+		t.Errorf("host %+v, charged %+v", host, st.ActionBudgetGrants())
 	}
 	if permit, err := ask("3", api.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "1 of 1") {
 		t.Errorf("with the budget spent: %+v, %v", permit, err)
 	}
 	for _, name := range []string{"h2", "h3"} {
-		m.raft.Node().Apply(t.Context(), topology.Command{EnrolHost: &topology.EnrolHost{Name: name, ID: name}})
+		m.raft.Node().Apply(t.Context(), state.Command{EnrolHost: &state.EnrolHost{Name: name, ID: name}})
 	}
 	if permit, err := ask("4", api.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "unhealthy to host h1") {
 		t.Errorf("a host that sees one of three: %+v, %v", permit, err)

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -54,7 +54,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.self.Port, m.connections = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
 	m.connections.Slowdown = m.load.SlowdownFactor
 
-	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
+	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(state.Level)}
 	tags[mesh.TagArch] = m.cfg.Seams.arch()
 	if m.cfg.Version != "" {
 		// truncated, because all gossip tags together must fit in 512 bytes

@@ -3,23 +3,24 @@ package agent
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // stateForQuorumRecovery returns this host's assignments, copies and transfers, for a recovery of the quorum.
-func (m *meshMember) stateForQuorumRecovery() topology.Survivor {
-	s := topology.Survivor{Assignments: m.assignments.Current()}
+func (m *meshMember) stateForQuorumRecovery() state.Survivor {
+	s := state.Survivor{Assignments: m.assignments.Current()}
 	s.Assignments.OneOffs = nil // one-off commands have no placement, so the recovery must not adopt them
-	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a topology.Assignment) bool { return a.Standby })
+	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a state.Assignment) bool { return a.Standby })
 
 	table, _ := m.names.Latest()
 	for name, app := range table.Apps { // order does not matter
 		if app.Slot != 0 {
-			s.Services = append(s.Services, topology.Service{App: name, Slot: app.Slot, Ports: app.Ports})
+			s.Services = append(s.Services, state.Service{App: name, Slot: app.Slot, Ports: app.Ports})
 		}
 	}
 	if self, ok := table.Network.Peer(m.self.Name); ok {
-		s.Network = &topology.SurvivingNetwork{Settings: table.Network.Settings(), Block: self.Block}
+		s.Network = &state.SurvivingNetwork{Settings: table.Network.Settings(), Block: self.Block}
 	}
 
 	for _, c := range m.copies.Reports() {

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/network/forward"
 	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
@@ -37,7 +37,7 @@ func TestReferencePageMatchesTheCode(t *testing.T) {
 		}
 		row(port, u.protocol, u.to, u.use, "[`ports."+key+"`](agent.md#network)")
 	}
-	row(topology.DefaultLinkPort, "UDP", "hosts", "the link between own networks, which Compose projects need", "[`link_port`](commands.md#the-mesh)")
+	row(state.DefaultLinkPort, "UDP", "hosts", "the link between own networks, which Compose projects need", "[`link_port`](commands.md#the-mesh)")
 	row(fmt.Sprint(cfg.PortRange[0], "–", cfg.PortRange[1]), "TCP and UDP", "hosts", "dynamic ports of copies", "[`port_range`](agent.md#network)")
 	row(fmt.Sprint(ingress.HTTPPort, ", ", ingress.HTTPSPort), "TCP", "users", "the ingress, while an app has a route", "[`ingress`](fields.md#ingress)")
 	table += fmt.Sprintf("\nWithin a host, the agent serves [DNS](services.md#names) at %s and at port %d of the copies' gateway. "+

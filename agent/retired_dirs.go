@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -13,11 +14,11 @@ import (
 // would find stale files in it: those of a surge copy, and those that have moved to another host.
 
 // retiredAfter returns the list of retired directories that goes with the next assignments.
-func (s storedAssignments) retiredAfter(next topology.HostAssignments) []topology.CopyKey {
+func (s storedAssignments) retiredAfter(next state.HostAssignments) []topology.CopyKey {
 	retired := slices.Clone(s.Retired)
 	for _, a := range s.Assignments {
 		key := a.Placement.Key()
-		moved := slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Files && o.Final && o.App == key.App && o.N == key.N })
+		moved := slices.ContainsFunc(s.Transfers, func(o state.TransferOrder) bool { return o.Files && o.Final && o.App == key.App && o.N == key.N })
 		if (a.Surge || moved) && a.Data.ID == 0 && !isAssigned(next, key) && !slices.Contains(retired, key) {
 			retired = append(retired, key)
 		}
@@ -25,8 +26,8 @@ func (s storedAssignments) retiredAfter(next topology.HostAssignments) []topolog
 	return retired
 }
 
-func isAssigned(s topology.HostAssignments, key topology.CopyKey) bool {
-	return slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == key })
+func isAssigned(s state.HostAssignments, key topology.CopyKey) bool {
+	return slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return a.Placement.Key() == key })
 }
 
 // clearRetiredDir calls clear if the copy's directory is retired, and then takes it off the list. It implements

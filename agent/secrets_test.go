@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -19,13 +20,13 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
 	t.Cleanup(func() { _, _ = secretfiles.RemoveAll(h1.cfg.DataDir), secretfiles.RemoveAll(h2.cfg.DataDir) })
-	var refs []topology.SecretRef
+	var refs []state.SecretRef
 	for _, name := range []string{"own", "other"} {
 		if err := h2.Post(t.Context(), "/v1/secrets/"+name, nil, api.SetSecretRequest{Generate: true}, nil); err != nil {
 			t.Fatal(err)
 		}
-		v, _ := topology.SecretsOf(h1.agent.member.Load().raft.Node().State()).Value(name, 1)
-		refs = append(refs, topology.SecretRef{Name: name, Version: 1, ID: v.ID})
+		v, _ := state.SecretsOf(h1.agent.member.Load().raft.Node().State()).Value(name, 1)
+		refs = append(refs, state.SecretRef{Name: name, Version: 1, ID: v.ID})
 	}
 	web := sleeper("web", 0)
 	web.Count, web.PerHost, web.Secrets = nil, true, map[string]intent.Secret{"own": {}}
@@ -39,9 +40,9 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	if err != nil || len(values) != 1 || values[0].Name != "own" || len(values[0].Value) != 32 {
 		t.Errorf("values of h2: %v, %v", values, err)
 	}
-	state := h1.agent.member.Load().raft.Node().State()
+	st := h1.agent.member.Load().raft.Node().State()
 	proof, _ := h1.authority().SignPayload("secret keys", []byte(h2.agent.member.Load().self.ID())) // as a former voter could
-	ask := api.SecretKeysRequest{IDs: topology.SecretsOf(state).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
+	ask := api.SecretKeysRequest{IDs: state.SecretsOf(st).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
 	if err := asH2.Post(t.Context(), "/v1/secret-keys", nil, ask, nil); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("keys for a host without a Raft server: %v", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
@@ -55,7 +55,7 @@ type shutdownHandler struct {
 func (s *shutdownHandler) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
-	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
+	assigned := func() []state.HeldLease { return s.assignments.Current().Leases }
 	if len(assigned()) == 0 && !s.addresses.HoldsOrWantsAddresses() {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 		s.begun.Store(true)
 		s.giveUpFloatingAddresses()
 		s.copies.HaltSingletons()
-		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
+		inUse := func() []state.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
 		if s.awaitNoLeases(ctx, singletonStopTimeout, inUse) && s.awaitNoLeases(ctx, leaseReturnTimeout, assigned) {
 			s.log.Info("this host shuts down, and has given its leases back")
 			for until := min(time.Since(begun)+finalMirrorSyncTimeout, singletonStopTimeout); !s.mirrors.AllStoppedCopiesMirrored() && time.Since(begun) < until; {
@@ -77,8 +77,8 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 		}
 	case s.addresses.HoldsOrWantsAddresses() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.IsOwnUnitStopping):
 		s.giveUpFloatingAddresses()
-		s.awaitNoLeases(ctx, leaseReturnTimeout, func() []topology.HeldLease {
-			return slices.DeleteFunc(slices.Clone(assigned()), func(l topology.HeldLease) bool { return !topology.IsAddress(l.App) })
+		s.awaitNoLeases(ctx, leaseReturnTimeout, func() []state.HeldLease {
+			return slices.DeleteFunc(slices.Clone(assigned()), func(l state.HeldLease) bool { return !state.IsAddress(l.App) })
 		})
 	default:
 		return nil
@@ -99,7 +99,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 // isAnyFreezeActive reports whether an operator has paused automatic actions for the mesh or for an app on this host. If so,
 // other hosts might not be allowed to take over a floating address that this host releases.
 func (s *shutdownHandler) isAnyFreezeActive() bool {
-	return s.frozen("").Frozen || slices.ContainsFunc(s.assignments.Current().Assignments, func(a topology.Assignment) bool {
+	return s.frozen("").Frozen || slices.ContainsFunc(s.assignments.Current().Assignments, func(a state.Assignment) bool {
 		return s.frozen(a.Placement.App).Frozen
 	})
 }
@@ -114,17 +114,17 @@ func (s *shutdownHandler) giveUpFloatingAddresses() {
 // yet. The address's new host cannot use it before that first renewal, which a change of leader would delay.
 func (s *shutdownHandler) isAddressMoving() bool {
 	node := s.raft.Node()
-	return node != nil && node.Status().Leader && slices.ContainsFunc(node.State().Leases(), func(l topology.Lease) bool {
-		return topology.IsAddress(l.App) && l.Renewed == l.Token
+	return node != nil && node.Status().Leader && slices.ContainsFunc(node.State().Leases(), func(l state.Lease) bool {
+		return state.IsAddress(l.App) && l.Renewed == l.Token
 	})
 }
 
 // awaitNoLeases polls listLeases until no lease is left, and returns false on a timeout. It ignores the leases of frozen
 // apps, which are not released.
-func (s *shutdownHandler) awaitNoLeases(ctx context.Context, timeout time.Duration, listLeases func() []topology.HeldLease) bool {
+func (s *shutdownHandler) awaitNoLeases(ctx context.Context, timeout time.Duration, listLeases func() []state.HeldLease) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for slices.ContainsFunc(listLeases(), func(l topology.HeldLease) bool { return topology.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
+	for slices.ContainsFunc(listLeases(), func(l state.HeldLease) bool { return state.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
 		if !sleep.For(ctx, shutdownPoll) {
 			return false
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
@@ -218,7 +219,7 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	put := topology.Command{PutSignature: &topology.PutSignature{Digest: digest, Key: key.String(), Text: release.sign([]byte("x"))}}
+	put := state.Command{PutSignature: &state.PutSignature{Digest: digest, Key: key.String(), Text: release.sign([]byte("x"))}}
 	var leader int
 	waittest.Until(t, "a leader", func() bool {
 		for leader = range hosts {

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -199,7 +199,7 @@ func (m *meshMember) createFirstJoinToken(ctx context.Context) (api.Token, error
 	if err != nil {
 		return made, err
 	}
-	res, err := node.Apply(ctx, topology.Command{PutToken: &put, By: server.SocketUser(ctx, m.self.Name)})
+	res, err := node.Apply(ctx, state.Command{PutToken: &put, By: server.SocketUser(ctx, m.self.Name)})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -17,7 +17,7 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, res := topology.New().Apply(1, cmds[0])
+	st, res := state.New().Apply(1, cmds[0])
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -25,9 +25,9 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	elsewhere, _ := topology.New().Apply(1, foreign[0])
+	elsewhere, _ := state.New().Apply(1, foreign[0])
 	req := api.VoterRequest{Server: "s1", Term: 7}
-	order := func(s *topology.State, host string, change func(*api.VoterRequest)) api.VoterRequest {
+	order := func(s *state.State, host string, change func(*api.VoterRequest)) api.VoterRequest {
 		sealed, err := mesh.SignVoterRequest(s, host, req)
 		if err != nil {
 			t.Fatal(err)
@@ -36,7 +36,7 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 		return sealed
 	}
 	asIs := func(*api.VoterRequest) {}
-	if err := mesh.VerifyVoterRequest(id, "s1", order(state, "h1", asIs)); err != nil {
+	if err := mesh.VerifyVoterRequest(id, "s1", order(st, "h1", asIs)); err != nil {
 		t.Fatal(err)
 	}
 	sig, _, err := id.Sign("voter", []byte(`h1 false "s1" 7`))
@@ -45,17 +45,17 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	}
 	for name, bad := range map[string]api.VoterRequest{
 		"no seal":             req,
-		"a host's signature":  order(state, "h1", func(r *api.VoterRequest) { r.Seal = sig }),
+		"a host's signature":  order(st, "h1", func(r *api.VoterRequest) { r.Seal = sig }),
 		"another mesh's seal": order(elsewhere, "h1", asIs),
-		"another host's":      order(state, "h2", asIs),
-		"another term":        order(state, "h1", func(r *api.VoterRequest) { r.Term++ }),
-		"another wish":        order(state, "h1", func(r *api.VoterRequest) { r.Run = true }),
+		"another host's":      order(st, "h2", asIs),
+		"another term":        order(st, "h1", func(r *api.VoterRequest) { r.Term++ }),
+		"another wish":        order(st, "h1", func(r *api.VoterRequest) { r.Run = true }),
 	} {
 		if err := mesh.VerifyVoterRequest(id, "s1", bad); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := mesh.VerifyVoterRequest(id, "s2", order(state, "h1", asIs)); api.CodeOf(err) != api.CodeRejected {
+	if err := mesh.VerifyVoterRequest(id, "s2", order(st, "h1", asIs)); api.CodeOf(err) != api.CodeRejected {
 		t.Errorf("an order for a server that is gone ends the next one: %v", err)
 	}
 }

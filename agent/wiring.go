@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -77,7 +78,7 @@ func (m *meshMember) buildMeshClients() {
 
 // checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
 // error if the given operator would not be allowed to apply them by hand.
-func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *topology.State, declarations intent.Intents) error {
+func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *state.State, declarations intent.Intents) error {
 	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations),
 		server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
 }
@@ -123,7 +124,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 	})
 	m.backups = backups.New(backups.Config{
 		Raft: m.raft, Observe: m.leader.Observations, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Snapshot: func(ctx context.Context) (topology.Backup, error) { return m.api.Snapshot(ctx) },
+		Snapshot: func(ctx context.Context) (state.Backup, error) { return m.api.Snapshot(ctx) },
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
 	m.notifier = m.newNotifier()
@@ -336,7 +337,7 @@ func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *netw
 		Ingress: m.ingress.Adopt,
 		Dial:    m.cfg.Seams.DialCopy,
 		EndOneOff: func(ctx context.Context, id uint64) error {
-			return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
+			return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, state.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
@@ -367,7 +368,7 @@ func (m *meshMember) dataConfig(locator *dataLocator) volumes.Config {
 		Earlier: m.assignments.clearDirOfDeletedApp,
 
 		SaveChangedFiles: func(id workload.CopyID) error { return m.copies.SaveChangedFiles(id) },
-		Runs: func(p topology.Placement) bool {
+		Runs: func(p state.Placement) bool {
 			all, _ := m.copies.ReportsWithIndex()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {
 				return topology.CopyKey(c.ID) == p.Key() && c.Generation == p.Generation && c.State == topology.CopyRunning

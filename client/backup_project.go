@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -19,7 +20,7 @@ import (
 
 // backupOrderByApp returns the position of each app in the backup order. Lower ranks are backed up first.
 func backupOrderByApp(apps []intent.App) map[string]int {
-	return topology.RankAppsForBackup(apps, func(a intent.App) bool { _, saved := a.Backup(); return saved })
+	return state.RankAppsForBackup(apps, func(a intent.App) bool { _, saved := a.Backup(); return saved })
 }
 
 // backedUpCopy is a copy that has backups.
@@ -320,7 +321,7 @@ func (r *SetRestore) stopOrStartReplicatedApps(ctx context.Context, verb Verb, t
 
 // backupMismatchWarnings warns about restored backups that may not match each other. An example is a database whose backup is
 // newer than that of the app using it, and may therefore refer to missing files.
-func backupMismatchWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
+func backupMismatchWarnings(apps []state.App, restored []api.Backup) (warnings []string) {
 	sets, setOf := map[string][]intent.App{}, map[string]string{}
 	for _, a := range apps {
 		sets[a.Set], setOf[a.Spec.Name] = append(sets[a.Set], a.Spec), a.Set

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -25,7 +25,7 @@ func TestDatabaseBackupIsOrderedBeforeFiles(t *testing.T) {
 		if ranks := backupOrderByApp(apps); ranks["db"] >= ranks["web"] {
 			t.Errorf("%s: %v", what, ranks)
 		}
-		stored := []topology.App{{Spec: apps[0], Set: "shop"}, {Spec: apps[1], Set: "shop"}, {Spec: apps[2], Set: "shop"}}
+		stored := []state.App{{Spec: apps[0], Set: "shop"}, {Spec: apps[1], Set: "shop"}, {Spec: apps[2], Set: "shop"}}
 		for dbTaken, want := range map[int64]int{1: 0, 3: 1} {
 			if got := backupMismatchWarnings(stored,
 				[]api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {

@@ -18,7 +18,7 @@ import (
 // The methods that add an operation return its Change. Check and Commit fill in its Response, and it can be waited for
 // after Commit.
 //
-// Moves, and all operations in a mesh below topology.BatchLevel, enter the log in turn. If one fails after the check, the
+// Moves, and all operations in a mesh below state.BatchLevel, enter the log in turn. If one fails after the check, the
 // error lists the operations that are left. A leader of an earlier release gets one request for each operation, and checks
 // beforehand only the recoveries and the volumes of rollbacks.
 type Batch struct {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/load/docker"
@@ -75,7 +75,7 @@ type LoadOptions struct {
 	Offline bool
 	// From is a snapshot of a mesh against which a Compose project is loaded, in place of the running mesh. Use the result
 	// with Client.PlanFromBackup.
-	From *topology.Backup
+	From *state.Backup
 
 	lenient bool // if the mesh does not answer, load as with Offline
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -62,7 +63,7 @@ func (c *Client) AwaitHostBlocks(ctx context.Context, patience time.Duration) er
 	if patience == 0 {
 		patience = hostBlockTimeout
 	}
-	for since, fewest := time.Now(), topology.MaxHosts; sleep.For(ctx, maintenancePoll); {
+	for since, fewest := time.Now(), state.MaxHosts; sleep.For(ctx, maintenancePoll); {
 		once, cancel := context.WithTimeout(ctx, maintenanceRequestTimeout)
 		hosts, err := c.Hosts(once)
 		late := once.Err() != nil

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
@@ -22,7 +23,7 @@ import (
 // volumesOverHostDirs returns the volumes of the apps without an image that lie over a directory of the host.
 func volumesOverHostDirs(apps []intent.App) (list []topology.HiddenFiles) {
 	for _, app := range apps {
-		list = append(list, topology.VolumesOverHostDirs(app, intent.App{})...)
+		list = append(list, state.VolumesOverHostDirs(app, intent.App{})...)
 	}
 	return list
 }

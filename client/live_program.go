@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -224,10 +225,10 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 
 // overlayIntents merges two collections of specs. Where both declare the same object, the second wins.
 func overlayIntents(base, overrides intent.Intents) intent.Intents {
-	keys := topology.KeysOf(overrides)
+	keys := state.KeysOf(overrides)
 	apps := slices.DeleteFunc(slices.Clone(base.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
-	reflexes := slices.DeleteFunc(slices.Clone(base.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, topology.ReflexKey(r.Name)) })
-	senses := slices.DeleteFunc(slices.Clone(base.Senses), func(s intent.Sense) bool { return slices.Contains(keys, topology.SenseKey(s.Name)) })
+	reflexes := slices.DeleteFunc(slices.Clone(base.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, state.ReflexKey(r.Name)) })
+	senses := slices.DeleteFunc(slices.Clone(base.Senses), func(s intent.Sense) bool { return slices.Contains(keys, state.SenseKey(s.Name)) })
 	return intent.Intents{Apps: append(apps, overrides.Apps...), Reflexes: append(reflexes, overrides.Reflexes...), Senses: append(senses, overrides.Senses...)}
 }
 
@@ -335,7 +336,7 @@ func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 		}
 	}
 
-	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: topology.KeysOf(plan.output.Intents)}
+	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: state.KeysOf(plan.output.Intents)}
 	defer p.client.showProgress("")
 	p.client.showProgress("building " + textfile.QuoteArgForMessage(p.decl.Path))
 	files, err := p.source.LinuxExecutablesByArch(ctx, plan.architectures)

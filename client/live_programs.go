@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -223,7 +224,7 @@ func (ch *LiveChange) awaitProgramRun(ctx context.Context, timeout time.Duration
 func (ch *LiveChange) awaitManagedAppsReady(ctx context.Context, st api.LiveStatus, timeout time.Duration) error {
 	versions, deadline := maps.Clone(st.Versions), 2*time.Minute
 	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // If the program's latest output is unavailable, wait for every app that it manages.
-		declared := topology.KeysOf(run.Output.Intents)
+		declared := state.KeysOf(run.Output.Intents)
 		maps.DeleteFunc(versions, func(app, _ string) bool { return !slices.Contains(declared, app) })
 		deadline = longestDeadline(run.Output.Intents)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 )
@@ -55,8 +55,8 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 		return nil, err
 	}
 
-	mesh := &load.DeployedState{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
-	mesh.Dev, mesh.BelowLineage, mesh.BelowWriter = sets.Dev, sets.Level < topology.LineageLevel, sets.Level < topology.WriterLevel
+	mesh := &load.DeployedState{Earlier: sets.Level < state.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
+	mesh.Dev, mesh.BelowLineage, mesh.BelowWriter = sets.Dev, sets.Level < state.LineageLevel, sets.Level < state.WriterLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
 		setOf[a.App] = a.Set
@@ -91,7 +91,7 @@ func (c *Client) readMeshViaLegacyAPI(ctx context.Context) (*load.DeployedState,
 	} else if err != nil {
 		return nil, err
 	}
-	b, err := topology.ReadBackup(bytes.NewReader(snapshot.Data))
+	b, err := state.ReadBackup(bytes.NewReader(snapshot.Data))
 	if err != nil {
 		return nil, err
 	}
@@ -102,13 +102,13 @@ func (c *Client) readMeshViaLegacyAPI(ctx context.Context) (*load.DeployedState,
 
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a
 // Compose project into apps.
-func meshFromState(state *topology.State) *load.DeployedState {
-	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowLineage: state.FeatureLevel() < topology.LineageLevel}
-	mesh.BelowWriter = state.FeatureLevel() < topology.WriterLevel
-	for _, a := range state.Apps() {
+func meshFromState(st *state.State) *load.DeployedState {
+	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowLineage: st.FeatureLevel() < state.LineageLevel}
+	mesh.BelowWriter = st.FeatureLevel() < state.WriterLevel
+	for _, a := range st.Apps() {
 		mesh.AddApp(a.Set, a.Spec)
 	}
-	for _, x := range topology.SecretsOf(state).All() {
+	for _, x := range state.SecretsOf(st).All() {
 		mesh.SecretSets[x.Name] = x.Owner()
 	}
 	return mesh

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -58,8 +59,8 @@ type Rebuild struct {
 	client     *Client
 	repo       repository
 	cutoff     time.Time
-	savedState *topology.State
-	restore    topology.Restore
+	savedState *state.State
+	restore    state.Restore
 }
 
 // RebuildCopy is a copy whose data a Rebuild is to bring back.
@@ -121,7 +122,7 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 		c.notifyf(NoticeWarning, "backups of the mesh that are dated in the future are left out; if the clock of this host is behind, set it first")
 	}
 
-	present := topology.New()
+	present := state.New()
 	if !r.Creates {
 		if present, err = c.fetchMeshState(ctx); err != nil {
 			return nil, err
@@ -181,7 +182,7 @@ func (r *Rebuild) readMeshSnapshot(ctx context.Context, b savedBackup) error {
 	if err := r.repo.Dump(ctx, b.id, restic.MeshSnapshot, &file); err != nil {
 		return err
 	}
-	saved, err := topology.ReadBackup(&file)
+	saved, err := state.ReadBackup(&file)
 	if err != nil {
 		return fmt.Errorf("recover mesh %q from backup %s: %w; --at takes an older backup", r.Mesh, b.id, err)
 	}
@@ -189,20 +190,20 @@ func (r *Rebuild) readMeshSnapshot(ctx context.Context, b savedBackup) error {
 	return nil
 }
 
-func (c *Client) fetchMeshState(ctx context.Context) (*topology.State, error) {
+func (c *Client) fetchMeshState(ctx context.Context) (*state.State, error) {
 	snap, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	b, err := topology.ReadBackup(bytes.NewReader(snap.Data))
+	b, err := state.ReadBackup(bytes.NewReader(snap.Data))
 	return b.State, err
 }
 
 // planRestore works out which declarations and volumes still have to be restored. If the mesh already has declarations, they
 // must come from an interrupted rebuild, which is then resumed. Every restore increments the mesh's era counter. So a
 // non-empty mesh still in era 1 is in regular use, and is not overwritten.
-func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]savedBackup) error {
-	r.Resumes = len(topology.RestoreChanges(current, topology.Restore{})) > 0
+func (r *Rebuild) planRestore(current *state.State, latestBackups map[string]savedBackup) error {
+	r.Resumes = len(state.RestoreChanges(current, state.Restore{})) > 0
 	if r.Resumes && current.Era() == 1 {
 		return api.Errorf(api.CodeRejected, "recover mesh %s: it runs on this host and has declarations; "+
 			"use a host that is in no mesh, or take this mesh back with ganglion snapshot restore", r.Mesh)
@@ -215,7 +216,7 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 		for i, a := range r.restore.Apps {
 			r.restore.Apps[i].Homes = assumedHomes(a, newer[a.Spec.Name])
 		}
-		r.Changes, r.Secrets = topology.RestoreChanges(current, r.restore), len(topology.SecretsOf(r.savedState).UserDefined())
+		r.Changes, r.Secrets = state.RestoreChanges(current, r.restore), len(state.SecretsOf(r.savedState).UserDefined())
 		apps = r.restore.AdaptedToMesh(current).Apps
 	}
 
@@ -263,7 +264,7 @@ func copiesBackedUpAfterMesh(latestBackups map[string]savedBackup) map[string][]
 // assumedHomes returns a data record for every copy of an app that may have had data. It assumes that all their
 // volumes held files. The saved mesh state cannot settle that, because a copy may have been placed or written to after the
 // state was saved.
-func assumedHomes(a topology.App, backedUpLater []int) (homes []topology.Home) {
+func assumedHomes(a state.App, backedUpLater []int) (homes []state.Home) {
 	if !a.KeepsData() {
 		return nil
 	}
@@ -287,7 +288,7 @@ func assumedHomes(a topology.App, backedUpLater []int) (homes []topology.Home) {
 	for _, n := range slices.Compact(numbers) {
 		h, had := a.DataLocation(n)
 		if !had {
-			h = topology.Home{N: n, Host: unknownHome}
+			h = state.Home{N: n, Host: unknownHome}
 		}
 		h.Checkpoint.Filled = topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " "))
 		homes = append(homes, h)

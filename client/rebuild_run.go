@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -106,7 +107,7 @@ func (r *Rebuild) restoreMeshState(ctx context.Context) error {
 	if err := r.restorePackages(ctx); err != nil {
 		return fmt.Errorf("restore the packages: %w", err)
 	}
-	for _, im := range topology.ImagesOf(r.savedState).Named {
+	for _, im := range state.ImagesOf(r.savedState).Named {
 		_, err := postOnce[api.ImageName](ctx, c, "/v1/images", api.ImageName{Name: im.Name, Digest: im.Digest})
 		if isCode(err, api.CodeNotFound) {
 			c.notifyf(NoticeWarning, "image %s is not in the backup; push it again", im.Name)
@@ -126,14 +127,14 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 	c, s := r.client, r.savedState
 	for _, setting := range []api.MeshSettings{
 		{Rebalance: s.RebalanceSetting().String()}, {ReflexStage: s.RuleRolloutPolicy().String()},
-		{ServiceRange: s.Services().Range().String()}, {ImageRoot: topology.ImagesOf(s).RunAsRootSetting()},
+		{ServiceRange: s.Services().Range().String()}, {ImageRoot: state.ImagesOf(s).RunAsRootSetting()},
 	} {
 		if _, err := c.SetMesh(ctx, setting); err != nil {
 			return err
 		}
 	}
 
-	if n := s.Network(); n != topology.New().Network() {
+	if n := s.Network(); n != state.New().Network() {
 		if _, err := c.SetMesh(ctx, api.MeshSettings{CopyRange: n.Range, Link: n.Link, LinkPort: n.Port, LinkMTU: n.MTU}); err != nil {
 			return err
 		}
@@ -143,7 +144,7 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
-	if b := topology.TrustBoundariesOf(s); b != topology.TrustBoundariesOf(topology.New()) {
+	if b := state.TrustBoundariesOf(s); b != state.TrustBoundariesOf(state.New()) {
 		if _, err := c.SetMesh(ctx, api.MeshSettings{Boundaries: b}); err != nil {
 			return err
 		}
@@ -199,7 +200,7 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 	if err := r.client.pushBackedUpPackage(ctx, string(d), content, size); err != nil {
 		return err
 	}
-	for _, text := range topology.SignaturesOf(r.savedState, string(d)) {
+	for _, text := range state.SignaturesOf(r.savedState, string(d)) {
 		if _, err := r.client.SignPackage(ctx, string(d), text); err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
@@ -63,11 +63,11 @@ func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 		"db/4": {taken: time.Unix(30, 0)},
 	}
 	volumes := map[string]intent.Volume{"data": {}}
-	for want, app := range map[string]topology.App{
+	for want, app := range map[string]state.App{
 		"[]":      {Spec: intent.App{Count: new(2)}},
 		"[0 1 4]": {Spec: intent.App{Count: new(2), Volumes: volumes}},
 		"[0 4]":   {Spec: intent.App{PerHost: true, Volumes: volumes}},
-		"[2 4]":   {Spec: intent.App{PerHost: true, Volumes: volumes}, Homes: []topology.Home{{N: 2, Host: "h3"}}},
+		"[2 4]":   {Spec: intent.App{PerHost: true, Volumes: volumes}, Homes: []state.Home{{N: 2, Host: "h3"}}},
 	} {
 		app.Spec.Name = "db"
 		var filled []int
@@ -85,15 +85,15 @@ func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 func TestRecoveryFromBackupRefusesAMeshThatAlreadyHasApps(t *testing.T) {
 	w := statetest.NewWorld(t)
 	w.Put(statetest.NewApp("web", 1))
-	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
+	r := &Rebuild{Mesh: "prod", savedState: state.New()}
 	if err := r.planRestore(w.State, nil); err == nil || !strings.Contains(err.Error(), "has declarations") {
 		t.Errorf("plan: %v", err)
 	}
 }
 
 func TestRebuildListsBackedUpAppsThatTheMeshSnapshotLacks(t *testing.T) {
-	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
-	err := r.planRestore(topology.New(), map[string]savedBackup{
+	r := &Rebuild{Mesh: "prod", savedState: state.New()}
+	err := r.planRestore(state.New(), map[string]savedBackup{
 		"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)},
 	})
 	if got := fmt.Sprint(r.Undeclared, r.Missing); err != nil || got != "[deleted/0 new/0] [new/0]" {

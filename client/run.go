@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Run runs a one-off command with the configuration of an app, or of a copy such as "db/1". The app need not be running.
@@ -22,7 +22,7 @@ func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.R
 	if n != "" {
 		path += "?copy=" + url.QueryEscape(n)
 	}
-	o, err := postWithIdempotencyKey[topology.OneOff](ctx, c, path, rand.Text(), struct{}{})
+	o, err := postWithIdempotencyKey[state.OneOff](ctx, c, path, rand.Text(), struct{}{})
 	if err != nil {
 		return nil, err
 	}

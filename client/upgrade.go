@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -46,7 +47,7 @@ func (r *Release) addPackageFile(ctx context.Context, path string) error {
 	if r.Version != "" && info.Release() != r.Version {
 		return fmt.Errorf("it has version %s, and the files before it have %s; name the files of one release", info.Release(), r.Version)
 	}
-	if other, ok := topology.PackageFor(r.Packages, info.Format, info.Arch); ok {
+	if other, ok := state.PackageFor(r.Packages, info.Format, info.Arch); ok {
 		return fmt.Errorf("%s is the %s for %s too; name one of them", textfile.QuoteArgForMessage(r.files.pathByDigest[other.Digest]), info.Format, info.Arch)
 	}
 

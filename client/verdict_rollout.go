@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -199,7 +200,7 @@ func notRolledBackAppsSuffix(st AppStatus) string {
 	if len(st.Ahead) == 0 {
 		return ""
 	}
-	return "; " + textfile.OneLine(topology.DescribeAppsNotRolledBack(st.Ahead)+"; "+phrase.FormatCommand("rollback", st.Set+"/")+" takes them back")
+	return "; " + textfile.OneLine(state.DescribeAppsNotRolledBack(st.Ahead)+"; "+phrase.FormatCommand("rollback", st.Set+"/")+" takes them back")
 }
 
 // rolloutProgressFingerprint returns a string that changes whenever the rollout makes progress.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // proposeTimeout is how long a call without a deadline waits for Raft's leader loop to accept it.
@@ -19,13 +19,13 @@ const proposeTimeout = 10 * time.Second
 //
 // ErrUnknownOutcome means that the command may have been committed, so the caller must read the state before it
 // retries. With every other error nothing was proposed. *NotLeaderError: ask another server. ErrStopped: the node is
-// not running. *topology.FeatureTooNewError: some voter may not understand the command. ErrNoEncoding: the command can
+// not running. *state.FeatureTooNewError: some voter may not understand the command. ErrNoEncoding: the command can
 // never be proposed. The error of ctx: the context ended first.
-func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
+func (n *Node) Apply(ctx context.Context, cmd state.Command) (state.Result, error) {
 	before, given := n.State(), cmd
 	cmd = before.FillInComputedFields(given)
 	if err := n.ensureMeshLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
-		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
+		return state.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 	if now := n.State(); now.FeatureLevel() != before.FeatureLevel() { // some computed fields depend on the level
 		cmd = now.FillInComputedFields(given)
@@ -33,15 +33,15 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 
 	// Try the command locally first. A committed entry that panics would halt every server.
 	cmd.At = time.Now().UnixMilli()
-	data, err := topology.EncodeCommand(cmd)
+	data, err := state.EncodeCommand(cmd)
 	if err == nil && cmd.Heartbeat == nil {
 		err = n.machine.dryRun(data)
 	}
 	if err != nil {
-		return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrNoEncoding, err)
+		return state.Result{}, fmt.Errorf("apply: %w: %w", ErrNoEncoding, err)
 	}
 	if err := ctx.Err(); err != nil {
-		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
+		return state.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 
 	var out applyOutcome
@@ -61,12 +61,12 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 		}
 		return out.result, nil
 	case errors.Is(err, ErrStopped), errors.Is(err, ErrUnknownOutcome):
-		return topology.Result{}, fmt.Errorf("apply: %w", err)
+		return state.Result{}, fmt.Errorf("apply: %w", err)
 	}
 	if refused, ok := n.asDefiniteRejection(err); ok {
-		return topology.Result{}, refused
+		return state.Result{}, refused
 	}
-	return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrUnknownOutcome, err)
+	return state.Result{}, fmt.Errorf("apply: %w: %w", ErrUnknownOutcome, err)
 }
 
 // callRaft makes a blocking Raft call cancellable, because Raft's futures take no context. It runs the callback in a

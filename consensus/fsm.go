@@ -10,14 +10,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 )
 
 // publishedState holds the current state for readers. The state is immutable, and only the goroutine that applies entries
 // replaces it.
 type publishedState struct {
-	state     atomic.Pointer[topology.State]
+	state     atomic.Pointer[state.State]
 	index     atomic.Uint64 // index of the last log entry that was applied
 	confIndex atomic.Uint64 // index of the last Raft configuration applied from the log
 
@@ -27,12 +27,12 @@ type publishedState struct {
 
 func newPublishedState() *publishedState {
 	p := &publishedState{revisionChanged: make(chan struct{})}
-	p.state.Store(topology.New())
+	p.state.Store(state.New())
 	return p
 }
 
 // publish makes a state visible, and wakes waiters if its revision differs.
-func (p *publishedState) publish(s *topology.State, index uint64) {
+func (p *publishedState) publish(s *state.State, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.state.Load().Revision()
@@ -69,16 +69,16 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 // goroutine. A snapshot's Persist method may run concurrently, which is safe because the state is immutable.
 type fsm struct {
 	*publishedState
-	release topology.SupportedFeatures // describes which commands this server's release understands
-	halt    func(error)                // notifies the node of a fatal error; must not block
-	halted  error                      // the error that halted the state machine; once set, Apply and Snapshot fail
+	release state.SupportedFeatures // describes which commands this server's release understands
+	halt    func(error)             // notifies the node of a fatal error; must not block
+	halted  error                   // the error that halted the state machine; once set, Apply and Snapshot fail
 
 	applying sync.Mutex // keeps dryRun and Apply from building on one state at the same time
 }
 
 // applyOutcome is the result that Apply returns to the proposer.
 type applyOutcome struct {
-	result topology.Result
+	result state.Result
 	err    error
 }
 
@@ -107,10 +107,10 @@ func (f *fsm) Apply(entry *raft.Log) any {
 }
 
 // stateAfter returns the state after an entry. The caller must hold f.applying.
-func (f *fsm) stateAfter(index uint64, data []byte) (next *topology.State, result topology.Result, err error) {
+func (f *fsm) stateAfter(index uint64, data []byte) (next *state.State, result state.Result, err error) {
 	bug := panics.Catch(func() {
-		var cmd topology.Command
-		if cmd, err = topology.DecodeCommand(data); err == nil {
+		var cmd state.Command
+		if cmd, err = state.DecodeCommand(data); err == nil {
 			err = f.release.CheckCommand(cmd, f.release.Level)
 		}
 		if err == nil {
@@ -147,21 +147,21 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore replaces the state by that of a snapshot.
 func (f *fsm) Restore(r io.ReadCloser) error {
-	var state *topology.State
+	var st *state.State
 	var err error
-	bug := panics.Catch(func() { state, err = topology.Read(r) })
+	bug := panics.Catch(func() { st, err = state.Read(r) })
 	if err = errors.Join(bug, err, r.Close()); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 
-	if state.FeatureLevel() > f.release.Level {
-		return fmt.Errorf("restore snapshot: the mesh is at level %d, this release understands %d: upgrade ganglion", state.FeatureLevel(), f.release.Level)
+	if st.FeatureLevel() > f.release.Level {
+		return fmt.Errorf("restore snapshot: the mesh is at level %d, this release understands %d: upgrade ganglion", st.FeatureLevel(), f.release.Level)
 	}
-	f.publish(state, max(f.index.Load(), state.Revision()))
+	f.publish(st, max(f.index.Load(), st.Revision()))
 	return nil
 }
 
-type snapshot struct{ state *topology.State }
+type snapshot struct{ state *state.State }
 
 // Persist writes the snapshot. Closing the sink syncs it to disk, and only then does Raft use it.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {

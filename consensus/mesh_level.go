@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -65,7 +65,7 @@ func (l *levelTracker) levelInTerm(term uint64) (commonLevel uint, recordedAt ti
 // RequireFeatureLevel returns an error if some voter's release is too old for the command. If all voters support the command, it
 // raises the mesh level as needed. Before it rejects a command, it waits briefly in case gossip reports that a
 // voter was just upgraded. Node.ReconcileVoters records these reports, so the two methods must not be called from the same goroutine.
-func (n *Node) RequireFeatureLevel(ctx context.Context, cmd topology.Command) error {
+func (n *Node) RequireFeatureLevel(ctx context.Context, cmd state.Command) error {
 	if n.State().FeatureLevel() >= n.machine.release.Level {
 		return nil
 	}
@@ -75,10 +75,10 @@ func (n *Node) RequireFeatureLevel(ctx context.Context, cmd topology.Command) er
 // ensureMeshLevel raises the mesh level if the command requires it. It returns an error if some server does not
 // support the required level. A server may just have been upgraded, so it first waits until the servers' levels have been
 // read later than freshAfter, or until the timeout.
-func (n *Node) ensureMeshLevel(ctx context.Context, cmd topology.Command, freshAfter time.Time, timeout time.Duration) error {
+func (n *Node) ensureMeshLevel(ctx context.Context, cmd state.Command, freshAfter time.Time, timeout time.Duration) error {
 	release := n.machine.release
 	err := release.CheckCommand(cmd, n.State().FeatureLevel())
-	var above *topology.FeatureTooNewError
+	var above *state.FeatureTooNewError
 	if !errors.As(err, &above) || above.Needs > release.Level {
 		return err
 	}
@@ -136,7 +136,7 @@ func (n *Node) awaitMeshLevel(ctx context.Context, minLevel uint, freshAfter tim
 
 // raiseMeshLevel takes the mesh to a level that every server understands.
 func (n *Node) raiseMeshLevel(ctx context.Context, level uint) error {
-	if _, err := n.Apply(ctx, topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: level}}); err != nil {
+	if _, err := n.Apply(ctx, state.Command{SetLevel: &state.RaiseFeatureLevel{Level: level}}); err != nil {
 		return fmt.Errorf("raise the level of the mesh to %d: %w", level, err)
 	}
 	n.log.Info("consensus: the level of the mesh was raised: its new features may be used, and an earlier release can no longer vote", "level", level)

@@ -8,14 +8,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // releases returns two releases. The older one lacks a field and halts on an entry with that
 // field, as its codec would.
-func releases() [2]topology.SupportedFeatures {
-	added := []topology.Feature{{Level: 1, Fields: []string{"topology.PutToken.Role"}}}
-	return [2]topology.SupportedFeatures{{Level: 0, Features: added}, {Level: 1, Features: added}}
+func releases() [2]state.SupportedFeatures {
+	added := []state.Feature{{Level: 1, Fields: []string{"state.PutToken.Role"}}}
+	return [2]state.SupportedFeatures{{Level: 0, Features: added}, {Level: 1, Features: added}}
 }
 
 // Voters are upgraded one by one, the founder first or last. Meanwhile, entries that some
@@ -36,7 +36,7 @@ func TestVotersOfTwoReleasesInteroperate(t *testing.T) {
 				for _, h := range []string{"h1", "h2", "h3"} {
 					r.lead(h)
 					r.tendUntil(30*time.Second, "tended", func(p VoterPlan) bool { return p.Step.Kind == StepNone && p.Voters == 3 })
-					token := topology.Command{PutToken: &topology.PutToken{ID: name + h}}
+					token := state.Command{PutToken: &state.PutToken{ID: name + h}}
 					if _, err := r.hosts[h].node.Apply(t.Context(), token); err != nil {
 						t.Fatalf("%s leads, %v are upgraded: %v", h, order[:i+1], err)
 					}
@@ -44,7 +44,7 @@ func TestVotersOfTwoReleasesInteroperate(t *testing.T) {
 						t.Fatalf("%v are upgraded, and the mesh is at level %d although nobody needs that", order[:i+1], level)
 					}
 					err := put(t.Context(), r.hosts[h].node, "new", "field")
-					if above := errors.As(err, new(*topology.FeatureTooNewError)); above != (i < 2) {
+					if above := errors.As(err, new(*state.FeatureTooNewError)); above != (i < 2) {
 						t.Fatalf("%s leads, %v are upgraded, the new field: %v", h, order[:i+1], err)
 					}
 				}
@@ -130,7 +130,7 @@ func TestFeatureLevelCheckWaitsToHearOfAVotersUpgrade(t *testing.T) {
 		r.alter = func(_ string, n *Node) { n.machine.release = releases()[1] }
 		r.mesh(3)
 		r.lead("h1")
-		n, cmd := r.hosts["h1"].node, topology.Command{PutToken: &topology.PutToken{ID: "new", Role: "field"}}
+		n, cmd := r.hosts["h1"].node, state.Command{PutToken: &state.PutToken{ID: "new", Role: "field"}}
 		hear := func(level uint) {
 			r.hosts["h3"].level = level
 			r.tendUntil(time.Second, "a plan", func(VoterPlan) bool { return true })
@@ -145,7 +145,7 @@ func TestFeatureLevelCheckWaitsToHearOfAVotersUpgrade(t *testing.T) {
 			meanwhile()
 			return <-checked
 		}
-		if err := check(func() { hear(0) }); !errors.As(err, new(*topology.FeatureTooNewError)) {
+		if err := check(func() { hear(0) }); !errors.As(err, new(*state.FeatureTooNewError)) {
 			t.Errorf("without an upgrade: %v", err)
 		}
 		begun := time.Now()
@@ -167,15 +167,15 @@ func TestRaftCommandIsRefusedUnlessAllVotersSupportItsNewestField(t *testing.T) 
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) {
-			n.machine.release = topology.SupportedFeatures{Level: 2, Features: []topology.Feature{
-				{Level: 1, Fields: []string{"topology.PutToken.ID"}}, {Level: 2, Fields: []string{"topology.PutToken.Role"}},
+			n.machine.release = state.SupportedFeatures{Level: 2, Features: []state.Feature{
+				{Level: 1, Fields: []string{"state.PutToken.ID"}}, {Level: 2, Fields: []string{"state.PutToken.Role"}},
 			}}
 		}
 		r.mesh(3)
 		r.hosts["h3"].level = 1
 		r.tendUntil(time.Second, "a plan", func(VoterPlan) bool { return true })
 		n := r.leader().node
-		if err := put(t.Context(), n, "new", "field"); !errors.As(err, new(*topology.FeatureTooNewError)) || n.State().FeatureLevel() != 0 {
+		if err := put(t.Context(), n, "new", "field"); !errors.As(err, new(*state.FeatureTooNewError)) || n.State().FeatureLevel() != 0 {
 			t.Errorf("the mesh is at level %d: %v", n.State().FeatureLevel(), err)
 		}
 	})

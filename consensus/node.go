@@ -18,7 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Timeouts of an orderly shutdown.
@@ -47,7 +47,7 @@ type Node struct {
 	calls          *callTracker
 	diskWork       diskWorkTracker
 
-	bootstrapState *topology.State   // the mesh's CA and level as read from the log at start; see BootstrapState
+	bootstrapState *state.State      // the mesh's CA and level as read from the log at start; see BootstrapState
 	watermark      logIndexWatermark // log position saved in the watermark file; owned by saveWatermarkLoop during Run
 
 	raft          atomic.Pointer[raft.Raft]         // nil unless the node is running
@@ -67,7 +67,7 @@ func New(cfg Config) (*Node, error) {
 		disk: newDiskSpaceMonitor(cfg.Dir, cfg.LowSpace, cfg.Reserve),
 	}
 	n.advertiseAddr.Store(&cfg.Addr)
-	n.machine = &fsm{publishedState: newPublishedState(), release: topology.ThisRelease(), halt: n.fatal.set}
+	n.machine = &fsm{publishedState: newPublishedState(), release: state.ThisRelease(), halt: n.fatal.set}
 	if err := n.open(); err != nil {
 		return nil, err
 	}
@@ -302,7 +302,7 @@ func (n *Node) teardown(r *raft.Raft, transport *trackingTransport, wg *sync.Wai
 
 // State returns this server's current state. It is immutable and never nil, but may lag behind the leader's. Call
 // Settle first for a linearizable read.
-func (n *Node) State() *topology.State { return n.machine.state.Load() }
+func (n *Node) State() *state.State { return n.machine.state.Load() }
 
 // Changed returns a channel that is closed once the revision of State is above rev, so no change can be missed. The
 // channel may also close early, so check State again.

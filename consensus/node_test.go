@@ -14,13 +14,13 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/consensustest"
 )
 
 func encoded(t *testing.T, key, value string) []byte {
 	t.Helper()
-	data, err := topology.EncodeCommand(topology.Command{PutToken: &topology.PutToken{ID: key, Role: value}})
+	data, err := state.EncodeCommand(state.Command{PutToken: &state.PutToken{ID: key, Role: value}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,11 +230,11 @@ func TestRejectedRaftCommandIsReturnedAsAResultNotAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		n := r.found("h1").node
-		res, err := n.Apply(t.Context(), topology.Command{EnrolHost: &topology.EnrolHost{Name: "NOT A NAME", ID: "1"}})
+		res, err := n.Apply(t.Context(), state.Command{EnrolHost: &state.EnrolHost{Name: "NOT A NAME", ID: "1"}})
 		if err != nil || res.Err == nil {
 			t.Errorf("result %+v, error %v", res, err)
 		}
-		if _, err := n.Apply(t.Context(), topology.Command{}); !errors.Is(err, ErrNoEncoding) || errors.Is(err, ErrUnknownOutcome) {
+		if _, err := n.Apply(t.Context(), state.Command{}); !errors.Is(err, ErrNoEncoding) || errors.Is(err, ErrUnknownOutcome) {
 			t.Errorf("an empty command: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())

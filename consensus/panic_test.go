@@ -12,14 +12,14 @@ import (
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 // breakState gives a server a state on which put panics, and returns the state that it had. The tree
 // of tokens in the new state is a nil pointer.
-func breakState(n *Node) *topology.State {
+func breakState(n *Node) *state.State {
 	broken := *n.State()
 	tree := reflect.ValueOf(&broken).Elem().FieldByName("tokens").FieldByName("untyped").FieldByName("hidden")
 	*(*any)(tree.Addr().UnsafePointer()) = (*iradix.Tree[any])(nil)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // LogEnd returns the term and the index of the last entry, committed or not.
@@ -31,7 +31,7 @@ func (n *Node) LogEnd() (term, index uint64, err error) {
 
 // ReplayLog replays the whole local log and returns the resulting state, for a recovery after the quorum is lost. It includes
 // entries that this server does not know to be committed, because the lost voters may have acknowledged them.
-func (n *Node) ReplayLog() (*topology.State, error) {
+func (n *Node) ReplayLog() (*state.State, error) {
 	machine := &fsm{publishedState: newPublishedState(), release: n.machine.release, halt: func(error) {}}
 	snaps, err := n.snaps.List()
 	if err != nil {
@@ -66,10 +66,10 @@ func (n *Node) ReplayLog() (*topology.State, error) {
 	return machine.state.Load(), nil
 }
 
-// Recover replaces the log of a stopped server with the given state, which comes from topology.State.RebuildAfterQuorumLoss. Afterwards
+// Recover replaces the log of a stopped server with the given state, which comes from state.State.RebuildAfterQuorumLoss. Afterwards
 // the server is the only voter, in a Raft term higher than the given one. The change is a single snapshot, so a crash leaves
 // either the old log or the new one.
-func (n *Node) Recover(state *topology.State, term uint64) error {
+func (n *Node) Recover(state *state.State, term uint64) error {
 	err := n.runUntilStoreFailure(func() error {
 		storedTerm, err := n.store.GetUint64(keyTerm)
 		if err != nil && err.Error() != errNotFound {
@@ -98,12 +98,12 @@ func (n *Node) Recover(state *topology.State, term uint64) error {
 // new servers.
 func dropEntriesBeforeRecovery(store Store, snaps *snapshotStore) error {
 	snapshot, _, err := snaps.newestIndexes()
-	if err != nil || topology.RecoveryCountInLogIndex(snapshot) == 0 {
+	if err != nil || state.RecoveryCountInLogIndex(snapshot) == 0 {
 		return err
 	}
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
-	if err := errors.Join(errFirst, errLast); err != nil || last == 0 || topology.RecoveryCountInLogIndex(last) >= topology.RecoveryCountInLogIndex(snapshot) {
+	if err := errors.Join(errFirst, errLast); err != nil || last == 0 || state.RecoveryCountInLogIndex(last) >= state.RecoveryCountInLogIndex(snapshot) {
 		return err
 	}
 	return store.DeleteRange(first, last)

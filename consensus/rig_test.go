@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/consensustest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
@@ -193,7 +193,7 @@ func (r *rig) tendUntil(limit time.Duration, what string, want func(VoterPlan) b
 
 // put writes a value under a key: a token is the simplest register there is.
 func put(ctx context.Context, n *Node, key, value string) error {
-	res, err := n.Apply(ctx, topology.Command{PutToken: &topology.PutToken{ID: key, Role: value}})
+	res, err := n.Apply(ctx, state.Command{PutToken: &state.PutToken{ID: key, Role: value}})
 	if err == nil && res.Err != nil {
 		return res.Err
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // A leader whose host is drained while another voter hangs goes on to take writes, and
@@ -128,7 +128,7 @@ func TestLargeRaftEntryCommitsOnASlowLinkWithoutAnElection(t *testing.T) {
 		began := time.Now()
 		err := within(t, 2*time.Minute, func(ctx context.Context) error {
 			// The state machine rejects so large a role, once it is committed.
-			_, err := leader.node.Apply(ctx, topology.Command{PutToken: &topology.PutToken{ID: "big", Role: string(make([]byte, 3900<<10))}})
+			_, err := leader.node.Apply(ctx, state.Command{PutToken: &state.PutToken{ID: "big", Role: string(make([]byte, 3900<<10))}})
 			return err
 		})
 		if err != nil {

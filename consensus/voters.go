@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Thresholds of the voter policy, similar to those of Raft autopilots.
@@ -34,7 +34,7 @@ type Candidate struct {
 	// Unreachable is when this host and the others lost the ability to connect to each other; zero if they can connect. An
 	// unreachable host is not added to Raft. If it is already a voter, another host replaces it if possible.
 	Unreachable time.Time
-	// Level is the highest mesh level that the host's agent supports; see topology.Level. A host below the mesh's level
+	// Level is the highest mesh level that the host's agent supports; see state.Level. A host below the mesh's level
 	// could not read the log, so it gets no Raft server.
 	Level uint
 	// LacksKeys means that the host has not yet fetched the keys of the secrets. It gets no vote
@@ -189,8 +189,8 @@ func newVoterPolicy(input policyInput) voterPolicy {
 		}
 	}
 
-	policy.target = topology.TargetVoters(len(hosts))
-	if len(hosts) == 2 && input.level >= topology.RetentionLevel {
+	policy.target = state.TargetVoters(len(hosts))
+	if len(hosts) == 2 && input.level >= state.RetentionLevel {
 		// A two-host mesh has one voter. Run a non-voter on the other host, so that a copy of the log survives the loss of
 		// the voter.
 		policy.spare = 1

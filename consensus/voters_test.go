@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const stable = 10 * time.Second
@@ -363,7 +363,7 @@ func (w *world) roster() (n int) {
 // settle ends all faults except closed ports. The mesh must converge to the right number of
 // voters, all healthy, and all reachable if enough hosts are.
 func (w *world) settle(t *rapid.T) {
-	if reachable := w.open(); reachable < topology.TargetVoters(w.roster()) {
+	if reachable := w.open(); reachable < state.TargetVoters(w.roster()) {
 		for _, h := range w.hosts {
 			h.shut = time.Time{}
 		}
@@ -387,7 +387,7 @@ func (w *world) settle(t *rapid.T) {
 			break
 		}
 	}
-	want := topology.TargetVoters(w.roster())
+	want := state.TargetVoters(w.roster())
 	all, up := w.voters(func(id string) bool { return w.up(id) && w.holder(id).open() })
 	if quiet <= 30 || all != want || up != want || len(w.conf) != want {
 		t.Fatalf("at rest: %v; %d voters, %d well, %d servers; want %d of each\n%+v", quiet > 30, all, up, len(w.conf), want, w.conf)

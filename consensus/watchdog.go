@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -161,7 +161,7 @@ func (n *Node) commitNoOpEntry(ctx context.Context) chan error {
 		defer n.calls.endCall()
 		ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.StuckAfter)
 		defer cancel()
-		_, err := n.Apply(ctx, topology.Command{Heartbeat: &topology.Heartbeat{}})
+		_, err := n.Apply(ctx, state.Command{Heartbeat: &state.Heartbeat{}})
 		done <- err
 	}()
 	return done

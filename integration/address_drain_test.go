@@ -11,14 +11,14 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // unhurried are timers of leases that do not expire on a busy machine, so that an address
 // moves only when it is released.
-var unhurried = topology.Timers{Hold: 20 * time.Second, Kill: 500 * time.Millisecond, Grace: 26 * time.Second}
+var unhurried = state.Timers{Hold: 20 * time.Second, Kill: 500 * time.Millisecond, Grace: 26 * time.Second}
 
 // An IPv6 address is usable as soon as it is added, and neighbours are notified when it moves.
 // During a freeze the holder keeps the address even after its incident ends, and no host

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -33,7 +33,7 @@ const (
 	leftAtLeast = 1900 * time.Millisecond
 )
 
-var briefly = topology.Timers{Hold: 6 * time.Second, Kill: 500 * time.Millisecond, Grace: addressGrace}
+var briefly = state.Timers{Hold: 6 * time.Second, Kill: 500 * time.Millisecond, Grace: addressGrace}
 
 var mayClaim = []string{"--reflex-addresses", "10.88.0.0/24=eth0,fd88::/64=eth0"}
 
@@ -58,7 +58,7 @@ type addressMesh struct {
 	user *rig.Host
 }
 
-func startAddressMesh(t *testing.T, addr netip.Prefix, timers topology.Timers) *addressMesh {
+func startAddressMesh(t *testing.T, addr netip.Prefix, timers state.Timers) *addressMesh {
 	t.Helper()
 	r := rig.New(t, 4)
 	r.Env = append(r.Env, fmt.Sprintf("GANGLION_TEST_LEASE=%s,%s,%s", timers.Hold, timers.Kill, timers.Grace))

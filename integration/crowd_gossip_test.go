@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	pacing "github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -44,7 +44,7 @@ func (g *crowdGossip) member(i int, id *trust.Identity) (*memberlist.Memberlist,
 	c := id.Credentials()
 	tags := map[string]string{
 		"mesh": c.MeshID, mesh.TagHostID: c.HostID, mesh.TagMesh: net.JoinHostPort(g.addr, strconv.Itoa(crowdFirstPort-1)),
-		mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level), mesh.TagVersion: "v1.0.0",
+		mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(state.Level), mesh.TagVersion: "v1.0.0",
 	}
 	var encoded []byte
 	if err := codec.NewEncoderBytes(&encoded, &codec.MsgpackHandle{}).Encode(tags); err != nil {

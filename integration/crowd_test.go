@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -151,12 +152,12 @@ type lightHost struct {
 	changed   chan struct{}
 
 	mu     sync.Mutex
-	mark   topology.HostAssignments
+	mark   state.HostAssignments
 	copies map[string]lightCopy
 }
 
 type lightCopy struct {
-	topology.Placement
+	state.Placement
 	since time.Time
 }
 
@@ -197,7 +198,7 @@ func (h *lightHost) watchNames(ctx context.Context, leader *api.Client, at *name
 func (h *lightHost) watchAssignments(ctx context.Context, leader *api.Client) {
 	for number := func(n uint64) []string { return []string{strconv.FormatUint(n, 10)} }; ; {
 		q := url.Values{"host": {h.id.Peer().Host}, "era": number(h.mark.Era), "index": number(h.mark.Index), "term": number(h.mark.Term), "wait": {h.wait()}}
-		var next *topology.HostAssignments
+		var next *state.HostAssignments
 		if leader.Get(ctx, "/v1/slice", q, &next) != nil {
 			return
 		}
@@ -207,7 +208,7 @@ func (h *lightHost) watchAssignments(ctx context.Context, leader *api.Client) {
 	}
 }
 
-func (h *lightHost) assign(next topology.HostAssignments) {
+func (h *lightHost) assign(next state.HostAssignments) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	copies := map[string]lightCopy{}
@@ -231,7 +232,7 @@ func (h *lightHost) survey(seq uint64) api.Report {
 	}
 	for id, c := range h.copies {
 		age := time.Since(c.since) + time.Millisecond
-		r.Copies = append(r.Copies, api.NewCopyReport(id, topology.CopyObs{
+		r.Copies = append(r.Copies, api.NewCopyReport(id, state.CopyObs{
 			Version: c.Version, Generation: c.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: age, BestReady: age, Age: age, Pid: 1000, Since: c.since,
 		}))
 		if len(c.Ports) > 0 {

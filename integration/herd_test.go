@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -300,7 +300,7 @@ func TestActionBudgetHoldsAcrossPartitions(t *testing.T) {
 	list = h.permitted(list)
 	why, elections := sum(refused), h.elections()
 	t.Logf("%d acts, %d elections, %d rounds in %s; refused: %v", len(list), elections, h.rounds, time.Since(begun).Round(time.Second), why)
-	if most := topology.MaxActionsPerWindow(herdHosts); len(list) > most && list[most].at.Sub(list[0].at) < topology.BudgetWindow {
+	if most := state.MaxActionsPerWindow(herdHosts); len(list) > most && list[most].at.Sub(list[0].at) < state.BudgetWindow {
 		t.Errorf("%d acts, %d are allowed: %+v", len(list), most, list)
 	}
 	if elections < 4 || len(why) < 2 { // one at the start, and one for each leader that died

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
@@ -72,19 +72,19 @@ func TestLargestMeshIsRebuiltFromItsBackup(t *testing.T) {
 	awaitOutput(t, h, row, "exec", "db", "--", "sh", "-c", "cat $STATE_DIR/row")
 	versions := regexp.MustCompile(`"version": *"\w+"`)
 	want, got := versions.FindAllString(history, -1), versions.FindAllString(h.Must("history", "web-0", "-o", "json"), -1)
-	if len(want) != topology.MaxHistory || !slices.Equal(got, want) {
+	if len(want) != state.MaxHistory || !slices.Equal(got, want) {
 		t.Errorf("web-0 has the versions %s, and had %s", got, want)
 	}
 
 	if n := strings.Count("\n"+measureCommand(t, h, "show"), "\napp "); n != *rebuildApps {
 		t.Errorf("show prints %d apps, want %d", n, *rebuildApps)
 	}
-	saved, err := topology.ReadBackup(strings.NewReader(measureCommand(t, h, "snapshot", "save", "-")))
+	saved, err := state.ReadBackup(strings.NewReader(measureCommand(t, h, "snapshot", "save", "-")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range saved.State.Apps() {
-		if a.Spec.Name != "db" && len(a.Versions) != topology.MaxHistory {
+		if a.Spec.Name != "db" && len(a.Versions) != state.MaxHistory {
 			t.Fatalf("%s has %d versions", a.Spec.Name, len(a.Versions))
 		}
 	}
@@ -95,11 +95,11 @@ func TestLargestMeshRefusesToGrowAndIsRestored(t *testing.T) {
 		t.Skip("takes minutes: make rebuild runs it")
 	}
 	const valueBytes = 16_000
-	const appBytes = (topology.MaxHistory + 1) * (variablesOfApp*valueBytes + 2000)
+	const appBytes = (state.MaxHistory + 1) * (variablesOfApp*valueBytes + 2000)
 	r := rig.New(t, 1)
 	r.Start()
 	h := r.Hosts[0]
-	h.Must("snapshot", "restore", "--new-mesh", "--yes", h.File("mesh.snap", snapshotWithVersions(t, topology.MaxDeclaredBytes/appBytes, valueBytes)))
+	h.Must("snapshot", "restore", "--new-mesh", "--yes", h.File("mesh.snap", snapshotWithVersions(t, state.MaxDeclaredBytes/appBytes, valueBytes)))
 
 	large := h.Must("show", "web-0")
 	for i := 0; ; i++ {
@@ -132,25 +132,25 @@ func snapshotWithVersions(t *testing.T, count, valueBytes int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, spec := statetest.NewWorld(t).State, in.Normalize().Apps[0]
-	for version := range topology.MaxHistory {
-		put := topology.PutIntents{Versions: map[string]string{}}
+	st, spec := statetest.NewWorld(t).State, in.Normalize().Apps[0]
+	for version := range state.MaxHistory {
+		put := state.PutIntents{Versions: map[string]string{}}
 		for i := range count {
 			spec.Name, spec.Run.Env = fmt.Sprint("web-", i), map[string]string{}
 			for n := range variablesOfApp {
-				spec.Run.Env[fmt.Sprint("WEB_SETTING_", n)] = fmt.Sprintf("%0*d", valueBytes, (i*variablesOfApp+n)*topology.MaxHistory+version)
+				spec.Run.Env[fmt.Sprint("WEB_SETTING_", n)] = fmt.Sprintf("%0*d", valueBytes, (i*variablesOfApp+n)*state.MaxHistory+version)
 			}
 			put.Intents.Apps = append(put.Intents.Apps, spec)
 			put.Versions[spec.Name] = fmt.Sprintf("%012d", version) // hashing would take most of the time
 		}
-		var result topology.Result
-		if state, result = state.Apply(state.Revision()+1, topology.Command{PutIntents: &put}); result.Err != nil {
+		var result state.Result
+		if st, result = st.Apply(st.Revision()+1, state.Command{PutIntents: &put}); result.Err != nil {
 			t.Fatal(result.Err)
 		}
 	}
 
 	var file bytes.Buffer
-	if err := (topology.Backup{State: state, Saved: time.Now()}).Write(&file); err != nil {
+	if err := (state.Backup{State: st, Saved: time.Now()}).Write(&file); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("the snapshot has %d MiB", file.Len()>>20)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -31,12 +31,12 @@ const (
 var faultPairs = flag.Int("pairs", len(faults)*len(faults), "how many pairs of faults TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults injects")
 
 // shortLease are lease timers that make failovers quick.
-var shortLease = topology.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
+var shortLease = state.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
 
 // campaign is a list of pairs of faults that several meshes share: each takes the next pair
 // when it has finished the previous one.
 type campaign struct {
-	timers topology.Timers
+	timers state.Timers
 	least  int // pairs that have to be reached
 	most   int
 	end    time.Time // no pair begins later
@@ -82,7 +82,7 @@ func TestSingletonsNeverRunTwiceAndComeBackUnderPairsOfFaults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.timers, c.least, c.most, c.end = topology.DefaultTimers(), meshes, 1<<30, time.Now().Add(d)
+		c.timers, c.least, c.most, c.end = state.DefaultTimers(), meshes, 1<<30, time.Now().Add(d)
 	}
 	// No t.Parallel: it runs only as many tests as there are cores, and the meshes mostly wait.
 	var all sync.WaitGroup
@@ -180,10 +180,10 @@ func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) {
 func (c *campaign) judge(t *testing.T, what string, b blow, gap, starved time.Duration) {
 	limit, class := c.timers.FailoverTime(), "one host lost"
 	if b.leader {
-		limit, class = limit+topology.LeaderWindow, "the leader lost"
+		limit, class = limit+state.LeaderWindow, "the leader lost"
 	}
 	if !b.whole {
-		limit, class = c.timers.FailoverTime()+topology.LeaderWindow, "all hosts back"
+		limit, class = c.timers.FailoverTime()+state.LeaderWindow, "all hosts back"
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
@@ -19,7 +20,7 @@ var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgve
 
 // CheckBackupsAreReliable refuses a new or changed app whose backup may be wrong, or lacks a volume. An app that is declared
 // as it is stored passes, and gets a warning from BackupWarnings.
-func CheckBackupsAreReliable(apps []intent.App, state *topology.State, obs topology.Observations) error {
+func CheckBackupsAreReliable(apps []intent.App, state *state.State, obs state.Observations) error {
 	for _, a := range apps {
 		why := whyBackupIsUnreliable(a, state, obs)
 		if why == "" {
@@ -34,7 +35,7 @@ func CheckBackupsAreReliable(apps []intent.App, state *topology.State, obs topol
 }
 
 // whyBackupIsUnreliable says why an app's backup may be unable to restore its data, and what to do. Otherwise it returns "".
-func whyBackupIsUnreliable(a intent.App, state *topology.State, obs topology.Observations) string {
+func whyBackupIsUnreliable(a intent.App, state *state.State, obs state.Observations) string {
 	switch b, _ := a.Backup(); {
 	case b.Dump != nil:
 		needed := slices.DeleteFunc(a.OwnVolumes(), func(name string) bool { return a.Volumes[name].OnLoss == intent.OnLossEmpty })
@@ -52,7 +53,7 @@ func whyBackupIsUnreliable(a intent.App, state *topology.State, obs topology.Obs
 }
 
 // unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data, or cannot be proved.
-func unreliableBackupWarnings(declarations intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+func unreliableBackupWarnings(declarations intent.Intents, state *state.State, obs state.Observations) (out []string) {
 	for _, a := range declarations.Apps {
 		if why := whyBackupIsUnreliable(a, state, obs); why != "" {
 			out = append(out, why)
@@ -71,7 +72,7 @@ func unreliableBackupWarnings(declarations intent.Intents, state *topology.State
 
 // evidenceOfDatabase returns evidence that an app is a database, or "" if there is none. The evidence is a database file that a
 // host has found in the app's data, or a product name in the app's declaration.
-func evidenceOfDatabase(a intent.App, state *topology.State, obs topology.Observations) string {
+func evidenceOfDatabase(a intent.App, state *state.State, obs state.Observations) string {
 	stored, _ := state.App(a.Name)
 	for _, h := range stored.Homes {
 		if file := obs.Hosts[h.Host].Backups[topology.CopyKey{App: a.Name, N: h.N}].Database; file != "" {

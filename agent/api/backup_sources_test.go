@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
@@ -22,7 +22,7 @@ func TestFileLevelBackupOfADatabaseCausesAWarning(t *testing.T) {
 	} {
 		for _, files := range []bool{true, false} {
 			app := intent.App{Name: "a", Run: c.run, Volumes: map[string]intent.Volume{"data": {Path: c.path, Backup: &intent.Backup{To: "nas", Files: files}}}}
-			got := strings.Join(BackupWarnings(intent.Intents{Apps: []intent.App{app}}, topology.New(), topology.Observations{}), "\n")
+			got := strings.Join(BackupWarnings(intent.Intents{Apps: []intent.App{app}}, state.New(), state.Observations{}), "\n")
 			if warns := files && c.want != ""; (got != "") != warns || warns && !strings.Contains(got, c.want) {
 				t.Errorf("%+v, files = %t: %q, want %q", c, files, got, c.want)
 			}
@@ -44,16 +44,16 @@ func TestUnreliableBackupIsRefusedOnlyForANewOrChangedApp(t *testing.T) {
 		w.Enrol("h1")
 		app := intent.App{Name: "a", Run: intent.Run{Command: []string{"app"}}, Volumes: c.volumes}
 		check := func(when string, refused bool) {
-			if err := CheckBackupsAreReliable([]intent.App{app}, w.State, topology.Observations{}); (err != nil) != refused {
+			if err := CheckBackupsAreReliable([]intent.App{app}, w.State, state.Observations{}); (err != nil) != refused {
 				t.Errorf("%s, %s: %v", name, when, err)
 			}
 		}
 		check("new", c.refused)
 
 		target := intent.BackupTarget{Name: "nas", Repository: "/srv/nas", Password: "pw"}
-		w.Must(topology.Command{PutSecret: &topology.PutSecret{Name: "pw", Value: topology.SecretValue{Version: 1, ID: "id"}}})
+		w.Must(state.Command{PutSecret: &state.PutSecret{Name: "pw", Value: state.SecretValue{Version: 1, ID: "id"}}})
 		stored := intent.Intents{Apps: []intent.App{app}, BackupTargets: []intent.BackupTarget{target}}
-		w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: stored}})
+		w.Must(state.Command{PutIntents: &state.PutIntents{Intents: stored}})
 		check("as stored", false)
 		app.Run.Command = []string{"app", "--new"}
 		check("changed", c.refused)

@@ -5,18 +5,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // BackupWarnings returns warnings about the backups and backup targets in the given declarations, one line each.
-func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+func BackupWarnings(in intent.Intents, st *state.State, obs state.Observations) (out []string) {
 	for _, app := range in.Apps {
-		old, _ := state.App(app.Name)
+		old, _ := st.App(app.Name)
 		out = append(out, ProtectionWarnings(old.Spec, app)...)
 	}
 	for _, t := range in.BackupTargets {
-		old, had := state.BackupTarget(t.Name)
+		old, had := st.BackupTarget(t.Name)
 		switch oldMeshBackup := old.Spec.Mesh; {
 		case oldMeshBackup == nil:
 		case t.Mesh == nil:
@@ -31,7 +31,7 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		} else if old.Spec.Password != t.Password {
 			out = append(out, savePasswordElsewhereWarning(t), oldPasswordWarning(t))
 		}
-		if moved && t.Local() && len(state.Hosts()) > 1 {
+		if moved && t.Local() && len(st.Hosts()) > 1 {
 			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, "+
 				"or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
 		}
@@ -40,16 +40,16 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	if len(in.BackupTargets) == 0 && !slices.ContainsFunc(in.Apps, func(a intent.App) bool { _, ok := a.Backup(); return ok }) {
 		return out
 	}
-	out = append(out, unreliableBackupWarnings(in, state, obs)...)
+	out = append(out, unreliableBackupWarnings(in, st, obs)...)
 
 	var lacking []string
-	for _, h := range state.Hosts() {
+	for _, h := range st.Hosts() {
 		if o := obs.Hosts[h.Name]; o.Reported && !o.Restic {
 			lacking = append(lacking, h.Name)
 		}
 	}
 	if len(lacking) > 0 {
-		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+
+		out = append(out, "restic is not installed on "+state.Clip(strings.Join(lacking, ", "))+
 			": backups need it on the voters, and on the holders of mirrors or the homes of copies; install the package restic")
 	}
 	return out
@@ -77,7 +77,7 @@ func shorterRetentionWarning(subject, target string) string {
 }
 
 // PasswordWarnings returns the warnings for changing a secret that is the password of a backup target.
-func PasswordWarnings(state *topology.State, secret string) (out []string) {
+func PasswordWarnings(state *state.State, secret string) (out []string) {
 	for _, t := range state.BackupTargets() {
 		if t.Spec.Password == secret {
 			out = append(out, savePasswordElsewhereWarning(t.Spec), oldPasswordWarning(t.Spec))

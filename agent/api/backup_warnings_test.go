@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
@@ -12,13 +12,13 @@ import (
 func TestBackupTargetChangesAndMissingResticCauseWarnings(t *testing.T) {
 	w := statetest.NewWorld(t)
 	w.Enrol("h1", "h2", "h3")
-	w.Must(topology.Command{PutSecret: &topology.PutSecret{Name: "pw", Value: topology.SecretValue{Version: 1, ID: "id"}}})
+	w.Must(state.Command{PutSecret: &state.PutSecret{Name: "pw", Value: state.SecretValue{Version: 1, ID: "id"}}})
 	target := func(name, repository, password string) intent.Intents {
 		return intent.Intents{BackupTargets: []intent.BackupTarget{{Name: name, Repository: repository, Password: password}}}
 	}
-	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: target("old", "b2:x", "pw")}})
-	all := topology.Observations{Hosts: map[string]topology.HostObs{"h1": {Reported: true, Restic: true}}}
-	some := topology.Observations{Hosts: map[string]topology.HostObs{"h1": {Reported: true, Restic: true}, "h2": {Reported: true}}}
+	w.Must(state.Command{PutIntents: &state.PutIntents{Intents: target("old", "b2:x", "pw")}})
+	all := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, Restic: true}}}
+	some := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, Restic: true}, "h2": {Reported: true}}}
 	saved := intent.Intents{Apps: []intent.App{{Volumes: map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "old"}}}}}}
 	const keep, old = "outside the mesh", "restic key add"
 	for what, c := range map[string]struct{ got, want []string }{

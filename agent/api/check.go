@@ -3,7 +3,7 @@ package api
 import (
 	"cmp"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
@@ -104,12 +104,12 @@ func checkTargetSchedules(declarations intent.Intents) error {
 }
 
 // WhatIf returns the hypothetical changes that a plan request asks to preview. The intents must come from CheckIntents.
-func (r ApplyRequest) WhatIf(in intent.Intents, voters []string) (topology.WhatIf, error) {
-	what := topology.WhatIf{Lose: r.Lose, Drain: r.Drain, Voters: voters}
+func (r ApplyRequest) WhatIf(in intent.Intents, voters []string) (state.WhatIf, error) {
+	what := state.WhatIf{Lose: r.Lose, Drain: r.Drain, Voters: voters}
 	if in.Empty() && !r.Prune {
 		return what, nil
 	}
 	far, err := Far(in)
-	what.Put = &topology.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Keep: r.Keep, Far: far}
+	what.Put = &state.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Keep: r.Keep, Far: far}
 	return what, err
 }

@@ -4,10 +4,11 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// CopyReport is one copy of a Report: the wire form of a topology.CopyObs.
+// CopyReport is one copy of a Report: the wire form of a state.CopyObs.
 type CopyReport struct {
 	ID         string             `json:"id"`
 	Version    string             `json:"version"`
@@ -43,7 +44,7 @@ type CopyReport struct {
 	Loading    bool `json:"loading,omitempty"` // the restored copy has not yet loaded the dump from its backup
 	LoadFailed bool `json:"load_failed,omitempty"`
 
-	Selected topology.Selection `json:"selected,omitempty"`
+	Selected state.Selection `json:"selected,omitempty"`
 
 	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
 	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the memory limit at which the copy was killed
@@ -51,13 +52,13 @@ type CopyReport struct {
 	DataBytes   int64      `json:"data_bytes,omitempty"`   // size of the copy's data, if its app has volumes
 	DataWritten *time.Time `json:"data_written,omitempty"` // time of the last write to that data
 
-	Smoke    uint64              `json:"smoke,omitempty"`     // the latest requested run of smoke checks
-	SmokeEnd topology.SmokeState `json:"smoke_end,omitempty"` // result of the smoke checks; empty while they are running
-	SmokeWhy string              `json:"smoke_why,omitempty"`
+	Smoke    uint64           `json:"smoke,omitempty"`     // the latest requested run of smoke checks
+	SmokeEnd state.SmokeState `json:"smoke_end,omitempty"` // result of the smoke checks; empty while they are running
+	SmokeWhy string           `json:"smoke_why,omitempty"`
 }
 
 // NewCopyReport returns the wire form of the status of copy id.
-func NewCopyReport(id string, o topology.CopyObs) CopyReport {
+func NewCopyReport(id string, o state.CopyObs) CopyReport {
 	c := CopyReport{
 		ID: id, Version: o.Version, Generation: o.Generation, State: o.State, Ready: o.Ready,
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
@@ -76,10 +77,10 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 	return c
 }
 
-// Obs converts the report back to a topology.CopyObs. The argument is the time since the report arrived, and is added to the
+// Obs converts the report back to a state.CopyObs. The argument is the time since the report arrived, and is added to the
 // copy's age and ready time. UnreadyFor is left zero, because the leader tracks that separately.
-func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
-	o := topology.CopyObs{
+func (c CopyReport) Obs(age time.Duration) state.CopyObs {
+	o := state.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart, Selected: c.Selected,
 		GaveUp: c.GaveUp, Spared: c.Spared, Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // fullObs returns a status in which every field has a distinct value other than zero.
-func fullObs(t *testing.T) (o topology.CopyObs) {
+func fullObs(t *testing.T) (o state.CopyObs) {
 	t.Helper()
 	v := reflect.ValueOf(&o).Elem()
 	for i := range v.NumField() {

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -28,8 +28,8 @@ type Image struct {
 }
 
 // ImagesOf lists the images of a mesh.
-func ImagesOf(state *topology.State, obs topology.Observations) Images {
-	out := Images{Architectures: []string{}, Images: []Image{}, For: map[string][]string{}, Hosts: len(state.Hosts())}
+func ImagesOf(st *state.State, obs state.Observations) Images {
+	out := Images{Architectures: []string{}, Images: []Image{}, For: map[string][]string{}, Hosts: len(st.Hosts())}
 	for _, h := range obs.Hosts {
 		if h.ImageArch != "" && !slices.Contains(out.Architectures, h.ImageArch) {
 			out.Architectures = append(out.Architectures, h.ImageArch)
@@ -37,13 +37,13 @@ func ImagesOf(state *topology.State, obs topology.Observations) Images {
 	}
 	slices.Sort(out.Architectures)
 
-	for _, n := range topology.ImagesOf(state).Named {
+	for _, n := range state.ImagesOf(st).Named {
 		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
-		if owner := n.Owner.In(state); owner.Scoped() {
+		if owner := state.RightsIn(n.Owner, st); owner.Scoped() {
 			out.For[n.Name] = slices.DeleteFunc(slices.Clone(owner.Apps), func(app string) bool { return !owner.Covers(app) })
 		}
 	}
-	for _, a := range state.Apps() {
+	for _, a := range st.Apps() {
 		if run := a.Spec.Run; run.Image != "" {
 			out.Images = append(out.Images, Image{Name: run.Image, Digest: run.Digest, Architectures: slices.Sorted(maps.Keys(run.Layers)), App: a.Spec.Name})
 		}

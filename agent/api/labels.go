@@ -5,14 +5,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // UnknownLabels returns a warning for each label that the given apps refer to, but that no host has. Such a label counts as
 // empty, so a misspelt label in zone != 'c' allows every host.
-func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) {
+func UnknownLabels(in intent.Intents, obs state.Observations) (out []string) {
 	hostLabels := map[string]bool{}
 	for _, h := range obs.Hosts {
 		for name := range h.Labels {

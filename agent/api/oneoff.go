@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // RunStart is the first frame of a one-off command. If Command is empty, the app's own command runs.
@@ -19,6 +19,6 @@ type RunStart struct {
 }
 
 // Run is like Exec, for a one-off command that POST /v1/one-offs/{app} has placed. The first frame is a RunStart.
-func (c *Client) Run(ctx context.Context, o topology.OneOff, in io.ReadCloser) (io.ReadCloser, error) {
+func (c *Client) Run(ctx context.Context, o state.OneOff, in io.ReadCloser) (io.ReadCloser, error) {
 	return c.exchangeFrames(ctx, "/v1/one-offs/"+url.PathEscape(o.App)+"/"+url.PathEscape(o.Host)+"/", strconv.FormatUint(o.ID, 10), "", in)
 }

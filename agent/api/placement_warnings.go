@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // UnknownPlaces returns a warning for each unknown host or app that a place block names. A name is unknown if it exists
 // neither in the mesh nor in the given declarations.
-func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
+func UnknownPlaces(in intent.Intents, s *state.State) (out []string) {
 	const maxWarnings = 20 // limit on warnings, because each one searches all hosts for a similar name
 	hosts := func(path string, names []string) {
 		for _, name := range names {

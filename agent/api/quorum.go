@@ -1,6 +1,9 @@
 package api
 
-import "github.com/ganglion-mesh/ganglion/consensus/topology"
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
 
 // QuorumRequest asks for the recovery of a mesh that has lost its quorum.
 type QuorumRequest struct {
@@ -43,7 +46,7 @@ type StrandedCopy struct {
 
 // Survey is a host's answer to the host that plans the recovery of a lost quorum.
 type Survey struct {
-	topology.Survivor
+	state.Survivor
 	Leads bool `json:"leads,omitempty"`
 	// Server is the id of the host's Raft server, if it has one. Term is that server's term. LogTerm and LogEnd are the
 	// term and the index of its last log entry.

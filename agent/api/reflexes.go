@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -51,7 +51,7 @@ func (j *Judge) Rule(r intent.Reflex, app string) (*reflexes.Rule, error) {
 // RuleName returns the qualified name of a self-healing rule: "web/restart" for the rule "restart" of app "web", or just
 // "restart" if it belongs to no app.
 func RuleName(reflex, app string) string {
-	return topology.RuleKey(app, reflex)
+	return state.RuleKey(app, reflex)
 }
 
 // SplitRule splits a qualified rule name such as "web/restart" into the short name and the app. It is the inverse of

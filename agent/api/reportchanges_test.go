@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
@@ -32,7 +33,7 @@ func (h *modelHost) report() Report {
 		if born.IsZero() {
 			continue
 		}
-		o := topology.CopyObs{Age: h.now.Sub(born) + time.Millisecond, Since: born, UnreadyFor: h.now.Sub(h.lapsed[n])}
+		o := state.CopyObs{Age: h.now.Sub(born) + time.Millisecond, Since: born, UnreadyFor: h.now.Sub(h.lapsed[n])}
 		if o.Ready = !h.ready[n].IsZero(); o.Ready {
 			o.ReadyFor, o.BestReady, o.UnreadyFor = h.now.Sub(h.ready[n]), h.now.Sub(h.ready[n]), 0
 			r.Services.Ready = append(r.Services.Ready, names.Ready{

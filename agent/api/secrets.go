@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Secret is one element of GET /v1/secrets. It lacks the secret's value, which the API never returns to a user.
@@ -71,15 +71,15 @@ type SecretRolloutRequest struct {
 // SecretValuesRequest is the body of POST /v1/secret-values, by which an agent asks a voter for
 // the values that its copies use. The answer is a list of SecretValue.
 type SecretValuesRequest struct {
-	Host   string               `json:"host"`
-	Wanted []topology.SecretRef `json:"wanted"`
+	Host   string            `json:"host"`
+	Wanted []state.SecretRef `json:"wanted"`
 }
 
 // SecretValue is a decrypted value on its way to an agent.
 type SecretValue struct {
-	topology.SecretRef        // the promoted String method keeps Value out of formatted output
-	Value              []byte `json:"value,omitempty"`
-	Lost               bool   `json:"lost,omitempty"` // no voter has the key to decrypt the value
+	state.SecretRef        // the promoted String method keeps Value out of formatted output
+	Value           []byte `json:"value,omitempty"`
+	Lost            bool   `json:"lost,omitempty"` // no voter has the key to decrypt the value
 }
 
 // SecretKeysRequest is the body of POST /v1/secret-keys, by which a Raft server asks another for the keys that encrypt secrets.

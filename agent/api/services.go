@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
@@ -86,18 +86,18 @@ type TryLinkResponse struct {
 func LinkNote(link string) string {
 	const traffic = `traffic of copies with network = "own" between hosts `
 	switch link {
-	case topology.LinkWireGuard:
+	case state.LinkWireGuard:
 		return traffic + "is encrypted (link=wireguard)"
-	case topology.LinkVXLAN:
+	case state.LinkVXLAN:
 		return traffic + "is not encrypted (link=vxlan); if the kernels of all hosts have WireGuard, run: ganglion mesh set link=wireguard"
 	}
 	return traffic + "is encrypted only if the kernels of all hosts have WireGuard; to require that, run: ganglion mesh set link=wireguard"
 }
 
 // LinkWarnings returns the text of LinkNote as a warning if the given apps may send unencrypted traffic between hosts.
-func LinkWarnings(in intent.Intents, state *topology.State) []string {
+func LinkWarnings(in intent.Intents, st *state.State) []string {
 	usesOwnNetwork := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
-	if link := state.Network().Link; usesOwnNetwork && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {
+	if link := st.Network().Link; usesOwnNetwork && link != state.LinkWireGuard && len(st.Hosts()) > 1 {
 		return []string{LinkNote(link)}
 	}
 	return nil

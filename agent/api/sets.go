@@ -1,6 +1,6 @@
 package api
 
-import "github.com/ganglion-mesh/ganglion/consensus/topology"
+import "github.com/ganglion-mesh/ganglion/consensus/state"
 
 // DevMesh is the name of the mesh that the command ganglion dev creates.
 const DevMesh = "dev"
@@ -27,7 +27,7 @@ type SetApp struct {
 }
 
 // SetsIn lists the apps of a state with their sets.
-func SetsIn(state *topology.State) Sets {
+func SetsIn(state *state.State) Sets {
 	sets := Sets{Apps: []SetApp{}}
 	for _, a := range state.Apps() {
 		sets.Apps = append(sets.Apps, SetApp{App: a.Spec.Name, Set: a.Set, Service: a.Spec.Service})

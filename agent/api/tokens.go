@@ -3,6 +3,7 @@ package api
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -79,6 +80,6 @@ type Operator struct {
 }
 
 // OperatorOf describes the holder of an API token: the name, and the rights that the token grants in the given mesh state.
-func OperatorOf(state *topology.State, t topology.PutToken) Operator {
-	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.Withheld(state)}
+func OperatorOf(st *state.State, t state.PutToken) Operator {
+	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: state.RightsOf(st, t), Withheld: state.WithheldFrom(t.Terms.Rights, st)}
 }

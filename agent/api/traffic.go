@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -172,8 +173,8 @@ type TrialReport struct {
 
 // Obs converts the request counts to the form that the leader's rollout logic reads. The argument is the time since the
 // report arrived.
-func (r TrialReport) Obs(age time.Duration) topology.TrialObs {
-	return topology.TrialObs{
+func (r TrialReport) Obs(age time.Duration) state.TrialObs {
+	return state.TrialObs{
 		Started: r.Started, Requests: r.Requests, Errors: r.Errors,
 		Counted: time.Duration(r.CountedMS) * time.Millisecond, Age: time.Duration(r.AgeMS)*time.Millisecond + age,
 	}

@@ -9,6 +9,7 @@ package api
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -113,8 +114,8 @@ type MeshSettings struct {
 }
 
 // Network returns the settings of the network of copies.
-func (s MeshSettings) Network() topology.NetworkSettings {
-	return topology.NetworkSettings{Range: s.CopyRange, Link: s.Link, Port: s.LinkPort, MTU: s.LinkMTU}
+func (s MeshSettings) Network() state.NetworkSettings {
+	return state.NetworkSettings{Range: s.CopyRange, Link: s.Link, Port: s.LinkPort, MTU: s.LinkMTU}
 }
 
 // MeshSet is the answer of POST /v1/mesh.
@@ -527,49 +528,49 @@ const (
 // Report is the body of POST /v1/report: a host's status, for the leader. Ages are by the
 // host's monotonic clock at the time of sending.
 type Report struct {
-	Host       string              `json:"host"`
-	HostID     string              `json:"host_id"`
-	Seq        uint64              `json:"seq"`         // rises with each report since the agent started
-	Boot       string              `json:"boot"`        // a random id of this run of the agent
-	SliceIndex uint64              `json:"slice_index"` // Raft index of the assignments that Copies reflects; 0 until running copies are adopted
-	Addr       string              `json:"addr"`        // IP address at which other hosts reach this host's copies
-	Labels     map[string]string   `json:"labels,omitempty"`
-	CPU        float64             `json:"cpu"`    // number of CPU cores
-	Memory     int64               `json:"memory"` // total memory in bytes
-	PortMin    int                 `json:"port_min"`
-	PortMax    int                 `json:"port_max"`
-	PortsTaken []int               `json:"ports_taken,omitempty"`
-	CanUser    bool                `json:"can_user"`
-	Cleared    bool                `json:"cleared,omitempty"` // decommission is done: nothing of any copy is left here
-	Left       string              `json:"left,omitempty"`    // what is left on the host and keeps its decommission from finishing
-	Voter      string              `json:"voter"`             // whether the host may become a Raft voter: auto or never
-	Kernel     string              `json:"kernel,omitempty"`  // boot id of the host's kernel; a lease is valid only within one boot
-	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // leases that the host gives back: nothing runs under them, or ever will
-	Wants      []string            `json:"wants,omitempty"`   // the floating addresses that the host holds, or would take over
-	Copies     []CopyReport        `json:"copies,omitempty"`
-	Freeze     string              `json:"freeze,omitempty"`     // hash of the pause and resume commands (freeze, thaw) that the host knows
-	Freezes    [][]byte            `json:"freezes,omitempty"`    // the signed freeze and thaw commands; sent only if the leader's hash differs
-	Stages     []topology.StageObs `json:"stages,omitempty"`     // state of the reflexes on this host that are in a staged rollout
-	Disk       string              `json:"disk,omitempty"`       // why the disk of the host takes no writes
-	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
-	Stored     []Stored            `json:"stored,omitempty"`     // the size of each app's files on this host
-	Volumes    bool                `json:"volumes,omitempty"`    // the agent supports volumes, unlike those of the first release
-	Emulates   bool                `json:"emulates,omitempty"`   // the kernel runs the programs of other architectures too
-	ImageArch  string              `json:"image_arch,omitempty"` // CPU architecture of the images that the host can run; empty if it runs none
-	Restic     bool                `json:"restic,omitempty"`     // restic is installed
-	Transfers  []TransferReport    `json:"transfers,omitempty"`  // progress of the data transfers to this host
+	Host       string            `json:"host"`
+	HostID     string            `json:"host_id"`
+	Seq        uint64            `json:"seq"`         // rises with each report since the agent started
+	Boot       string            `json:"boot"`        // a random id of this run of the agent
+	SliceIndex uint64            `json:"slice_index"` // Raft index of the assignments that Copies reflects; 0 until running copies are adopted
+	Addr       string            `json:"addr"`        // IP address at which other hosts reach this host's copies
+	Labels     map[string]string `json:"labels,omitempty"`
+	CPU        float64           `json:"cpu"`    // number of CPU cores
+	Memory     int64             `json:"memory"` // total memory in bytes
+	PortMin    int               `json:"port_min"`
+	PortMax    int               `json:"port_max"`
+	PortsTaken []int             `json:"ports_taken,omitempty"`
+	CanUser    bool              `json:"can_user"`
+	Cleared    bool              `json:"cleared,omitempty"` // decommission is done: nothing of any copy is left here
+	Left       string            `json:"left,omitempty"`    // what is left on the host and keeps its decommission from finishing
+	Voter      string            `json:"voter"`             // whether the host may become a Raft voter: auto or never
+	Kernel     string            `json:"kernel,omitempty"`  // boot id of the host's kernel; a lease is valid only within one boot
+	Ended      []state.LeaseRef  `json:"ended,omitempty"`   // leases that the host gives back: nothing runs under them, or ever will
+	Wants      []string          `json:"wants,omitempty"`   // the floating addresses that the host holds, or would take over
+	Copies     []CopyReport      `json:"copies,omitempty"`
+	Freeze     string            `json:"freeze,omitempty"`     // hash of the pause and resume commands (freeze, thaw) that the host knows
+	Freezes    [][]byte          `json:"freezes,omitempty"`    // the signed freeze and thaw commands; sent only if the leader's hash differs
+	Stages     []state.StageObs  `json:"stages,omitempty"`     // state of the reflexes on this host that are in a staged rollout
+	Disk       string            `json:"disk,omitempty"`       // why the disk of the host takes no writes
+	Notes      []string          `json:"notes,omitempty"`      // why the host cannot work as it should
+	Stored     []Stored          `json:"stored,omitempty"`     // the size of each app's files on this host
+	Volumes    bool              `json:"volumes,omitempty"`    // the agent supports volumes, unlike those of the first release
+	Emulates   bool              `json:"emulates,omitempty"`   // the kernel runs the programs of other architectures too
+	ImageArch  string            `json:"image_arch,omitempty"` // CPU architecture of the images that the host can run; empty if it runs none
+	Restic     bool              `json:"restic,omitempty"`     // restic is installed
+	Transfers  []TransferReport  `json:"transfers,omitempty"`  // progress of the data transfers to this host
 
-	Data []topology.CopyCheckpoint `json:"data,omitempty"` // version markers of the copies' data that the leader has yet to record
+	Data []state.CopyCheckpoint `json:"data,omitempty"` // version markers of the copies' data that the leader has yet to record
 
-	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // state of the mirrors that the host stores
-	Backups []topology.HomeBackup `json:"backups,omitempty"`
+	Mirrors []state.MirrorObs  `json:"mirrors,omitempty"` // state of the mirrors that the host stores
+	Backups []state.HomeBackup `json:"backups,omitempty"`
 
-	// The following five fields are described at topology.HostObs.
-	Lineages []topology.CopyLineage `json:"lineages,omitempty"`
-	Rests    []topology.CopyRest    `json:"rests,omitempty"`
-	Kept     []topology.KeptData    `json:"kept,omitempty"`
-	Free     int64                  `json:"free,omitempty"`
-	Inodes   topology.Inodes        `json:"inodes,omitzero"`
+	// The following five fields are described at state.HostObs.
+	Lineages []state.CopyLineage `json:"lineages,omitempty"`
+	Rests    []state.CopyRest    `json:"rests,omitempty"`
+	Kept     []topology.KeptData `json:"kept,omitempty"`
+	Free     int64               `json:"free,omitempty"`
+	Inodes   state.Inodes        `json:"inodes,omitzero"`
 
 	Address *AddressReport `json:"address,omitempty"` // why the host cannot hold the ingress's address; null if it can
 
@@ -594,8 +595,8 @@ type Report struct {
 
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the self-healing rules on this host that need an operator's attention
 
-	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // host paths that the host's configuration allows copies to mount
-	Paths     []topology.HostPath `json:"paths,omitempty"`      // state of the file system paths that the leader last asked about in ReportAck.Paths
+	HostPaths state.HostPaths  `json:"host_paths,omitempty"` // host paths that the host's configuration allows copies to mount
+	Paths     []state.HostPath `json:"paths,omitempty"`      // state of the file system paths that the leader last asked about in ReportAck.Paths
 
 	Services *ServicesReport `json:"services,omitempty"` // state of the host's service addresses; null if the agent does not support them
 
@@ -610,9 +611,9 @@ type Report struct {
 	EveryMS int64  `json:"every_ms,omitempty"`
 	Vitals  Vitals `json:"vitals,omitzero"` // resource gauges; set only in a large mesh, where gossip rarely carries them
 
-	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // state of reboots and upgrades; null if the agent can do neither
+	Maintenance *state.MaintenanceReport `json:"maintenance,omitempty"` // state of reboots and upgrades; null if the agent can do neither
 
-	Settings *topology.SettingsReport `json:"settings,omitempty"` // which centrally declared settings are in effect; null if the host accepts none
+	Settings *state.SettingsReport `json:"settings,omitempty"` // which centrally declared settings are in effect; null if the host accepts none
 
 	Keys *KeysReport `json:"keys,omitempty"` // state of the host's certificate and gossip key; null if the agent rotates neither
 }
@@ -631,7 +632,7 @@ type Stored struct {
 
 // TransferReport is the progress of moving a copy's data between hosts, as reported by the receiving host.
 type TransferReport struct {
-	ID     uint64 `json:"id"`            // id of the topology.Transfer that this report is about
+	ID     uint64 `json:"id"`            // id of the state.Transfer that this report is about
 	Synced bool   `json:"synced"`        // the first full sync is done, so the app can be stopped for the final sync
 	Done   bool   `json:"done"`          // the final pass, begun after the host saw Transfer.Final, is complete and on disk
 	Bytes  int64  `json:"bytes"`         // bytes copied so far
@@ -671,14 +672,14 @@ type DrainRequest struct {
 
 // LeaseRequest is the body of POST /v1/lease: a host renews leases of singletons.
 type LeaseRequest struct {
-	Host   string              `json:"host"`
-	Boot   string              `json:"boot"` // boot id of the host's kernel
-	Leases []topology.LeaseRef `json:"leases"`
+	Host   string           `json:"host"`
+	Boot   string           `json:"boot"` // boot id of the host's kernel
+	Leases []state.LeaseRef `json:"leases"`
 }
 
 // LeaseResponse lists the renewed leases. Their duration counts from when the host sent the request.
 type LeaseResponse struct {
-	Leases []topology.LeaseRef `json:"leases"`
+	Leases []state.LeaseRef `json:"leases"`
 }
 
 // Size limits of a request for budget tokens. They bound the lengths of LoanRequest.Settled, LoanRequest.For and
@@ -699,8 +700,8 @@ type LoanRequest struct {
 	Key    string `json:"key,omitempty"` // idempotency key, so that a retry does not reserve tokens twice
 	// For identifies the reflex rules that need the tokens. The leader refuses the request unless at least one of those
 	// rules is active on the host.
-	For     []topology.RuleRef `json:"for,omitempty"`
-	Settled []SettledLoan      `json:"settled,omitempty"`
+	For     []state.RuleRef `json:"for,omitempty"`
+	Settled []SettledLoan   `json:"settled,omitempty"`
 }
 
 // SettledLoan closes a host's earlier reservation of rate-limit tokens, and says how many of them the host used.
@@ -736,7 +737,7 @@ type ActRequest struct {
 	App  string `json:"app,omitempty"`
 	N    *int   `json:"n,omitempty"` // for the action evict, the number of the only copy to evict
 	Rule string `json:"rule"`
-	// Stage identifies the version of the rule while that rule is being rolled out gradually. See topology.RuleRef.
+	// Stage identifies the version of the rule while that rule is being rolled out gradually. See state.RuleRef.
 	Stage uint64 `json:"stage,omitempty"`
 	Why   string `json:"why"`
 	// Chain traces how one rule's action triggered the next rule. It lists those rules in order, ending with the requesting
@@ -768,7 +769,7 @@ type ReportAck struct {
 	Freezes [][]byte `json:"freezes,omitempty"`
 
 	// Rounds asks the host to fetch a final update for some of the mirrors that it stores.
-	Rounds []topology.CopyRest `json:"rounds,omitempty"`
+	Rounds []state.CopyRest `json:"rounds,omitempty"`
 
 	// Paths replaces the list of file system paths on which the host must report. Null leaves the list unchanged.
 	Paths *[]string `json:"paths,omitempty"`
@@ -780,7 +781,7 @@ type ReportAck struct {
 	// YieldAddress is set while the host is cordoned, and another host could take over the address of the ingress.
 	YieldAddress bool `json:"yield_address,omitempty"`
 
-	GossipStep uint64 `json:"gossip_step,omitempty"` // current step in the rotation of the gossip key; see topology.GossipRotation
+	GossipStep uint64 `json:"gossip_step,omitempty"` // current step in the rotation of the gossip key; see state.GossipRotation
 	MeshTime   int64  `json:"mesh_time,omitempty"`   // the current time that the leader uses to validate certificates, in Unix ms
 }
 

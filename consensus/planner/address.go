@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -37,7 +38,7 @@ func (p *floatingAddressPlanner) plan() {
 		}
 
 		h := chooseAddressHost(wanted[addr], l.Host)
-		p.draft.addresses = append(p.draft.addresses, topology.LeaseGrant{
+		p.draft.addresses = append(p.draft.addresses, state.LeaseGrant{
 			App: addr, Host: h.Name, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
 		})
 		p.draft.granted[addr] = true
@@ -48,7 +49,7 @@ func (p *floatingAddressPlanner) plan() {
 // isOwnedByHost reports whether addr is the ingress's floating address, and some host already has it as one of its own
 // addresses, without a lease.
 func (p *floatingAddressPlanner) isOwnedByHost(addr string) bool {
-	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting && h.obs.OwnsAddress }) && addr == topology.IngressAddress(p.view.state)
+	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting && h.obs.OwnsAddress }) && addr == state.IngressAddress(p.view.state)
 }
 
 // candidatesByAddress lists, by address, the hosts that would take the address now. It also counts the leased addresses of each

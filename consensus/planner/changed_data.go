@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -33,7 +34,7 @@ func (a *appPlan) stableVersionHasData() bool {
 
 // mayHaveChangedData reports whether an unproved program has changed the copy's data, or its host cannot say.
 func (c *copyPlan) mayHaveChangedData() bool {
-	answers := c.app.watchesData && c.host.reporting && c.host.supportsMeshLevel(topology.WriterLevel)
+	answers := c.app.watchesData && c.host.reporting && c.host.supportsMeshLevel(state.WriterLevel)
 	return c.obs.DataChanged || !answers && c.app.stableVersionHasData() && c.runsAnotherProgram()
 }
 
@@ -90,8 +91,8 @@ func (p *rolloutPlanner) holdRollbackAtChangedData(a *appPlan) {
 	}
 	if i := slices.IndexFunc(a.copies, func(c *copyPlan) bool { return c.obs.DataChanged }); i >= 0 {
 		r := a.Rollout
-		r.Outcome, r.Reason, a.halted = topology.OutcomeHeld, topology.Clip(r.Reason)+a.copies[i].changedDataText(), true
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r, UndoRevert: true})
+		r.Outcome, r.Reason, a.halted = topology.OutcomeHeld, state.Clip(r.Reason)+a.copies[i].changedDataText(), true
+		p.draft.setRollout(a, state.SetRollout{Rollout: r, UndoRevert: true})
 	}
 }
 
@@ -122,7 +123,7 @@ func (a *appPlan) addChangedDataHint(st *topology.AppStatus) {
 		return
 	}
 	waits := func(n int) bool { return a.changedDataWaitReason(n) != "" }
-	unplacedData := func(h topology.Home) bool { return a.Spec.PerHost && !a.hasCopyNumber(h.N) && waits(h.N) }
+	unplacedData := func(h state.Home) bool { return a.Spec.PerHost && !a.hasCopyNumber(h.N) && waits(h.N) }
 	if a.copyWithChangedData() == nil && !slices.ContainsFunc(a.missingCopyNumbers(), waits) && !slices.ContainsFunc(a.Homes, unplacedData) {
 		return
 	}

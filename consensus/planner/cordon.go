@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -24,7 +25,7 @@ const (
 // WhyCordonsAreIgnored returns why the mesh currently ignores cordons, or "" if it honours them. They are ignored if the feature
 // is off or too many hosts are impaired. This limit is separate from the pause after a mass failure, so that hosts with full
 // disks cannot block failover.
-func WhyCordonsAreIgnored(s *topology.State, obs topology.Observations) string {
+func WhyCordonsAreIgnored(s *state.State, obs state.Observations) string {
 	if s.SelfCordon().Off {
 		return cordonsOffWhy
 	}
@@ -35,7 +36,7 @@ func WhyCordonsAreIgnored(s *topology.State, obs topology.Observations) string {
 			impaired++
 		}
 	}
-	if !topology.ShouldHonourCordons(hosts, impaired) {
+	if !state.ShouldHonourCordons(hosts, impaired) {
 		return manyCordonsWhy
 	}
 	return ""
@@ -159,7 +160,7 @@ func (h *hostPlan) canReach(c *copyPlan) bool {
 		return true
 	}
 	link := c.app.Versions[c.Version].Run.OwnNetwork()
-	return !slices.ContainsFunc(h.obs.Misses, func(m topology.MissedHost) bool {
+	return !slices.ContainsFunc(h.obs.Misses, func(m state.MissedHost) bool {
 		// A host probes only a few of the others. If it is marked as cut off from the cluster, assume that it cannot reach
 		// the unprobed hosts either.
 		return m.Link == link && (m.Host == c.Host || h.obs.Unreachable)
@@ -252,7 +253,7 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 	n.paced, n.avoidHosts = true, a.hostsClosedToReplacements()
 	switch to := p.scheduler.choose(n); {
 	case to != nil:
-		p.replacements.startReplacement(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: c.host.cordonReason()}, nil)
+		p.replacements.startReplacement(a, n, to, state.Relief{N: c.N, From: c.Host, Why: c.host.cordonReason()}, nil)
 		to.starting++
 	case n.skippedBusyHost:
 		p.draft.wakeAfter(startingPeriod / 10)
@@ -280,7 +281,7 @@ func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
 // hostToReleaseIngressAddress returns the host that should give up the ingress's floating address, because it is cordoned and an
 // uncordoned host wants the address. It returns "" if there is none.
 func (v *meshView) hostToReleaseIngressAddress() string {
-	addr := topology.IngressAddress(v.state)
+	addr := state.IngressAddress(v.state)
 	lease, held := v.state.Lease(addr)
 	holder := v.byName[lease.Host]
 	if !held || holder == nil || holder.cordon == "" || holder.cordon == topology.CordonReturning || v.obs.Freeze.All {

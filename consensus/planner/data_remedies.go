@@ -5,12 +5,13 @@ import (
 	"path"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // dataLossRemedies lists a user's options for starting a copy on the given host when its data is unavailable. A start without
 // data is among them only if the mesh knows no saved data that it would pass over.
-func (v *meshView) dataLossRemedies(a *appPlan, home topology.Home, host string) topology.Remedies {
+func (v *meshView) dataLossRemedies(a *appPlan, home state.Home, host string) state.Remedies {
 	r := v.savedDataOf(a, home)
 	r.Host, r.Home, r.Stranded = host, home.Host, v.hostStoringData(&home) == nil
 	r.Rejoins, r.Client = a.hasQuorumWithout(home.N), a.canSafelyDiscardVolumes(home)
@@ -23,10 +24,10 @@ func (v *meshView) dataLossRemedies(a *appPlan, home topology.Home, host string)
 }
 
 // savedDataOf finds the mirror, the backup and the kept data of a copy, and a host that has such data and does not answer.
-func (v *meshView) savedDataOf(a *appPlan, home topology.Home) topology.Remedies {
+func (v *meshView) savedDataOf(a *appPlan, home state.Home) state.Remedies {
 	key := a.copyKey(home)
 	_, newest := v.newestMirror(a, home)
-	r := topology.Remedies{
+	r := state.Remedies{
 		Copy: key, Mirror: newest.Taken != 0, MirrorTaken: timeFromMillis(newest.Taken),
 		Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, home.N)),
 	}
@@ -51,7 +52,7 @@ func (v *meshView) savedDataOf(a *appPlan, home topology.Home) topology.Remedies
 
 // dataToRecoverFirst returns the given data, unless nothing of it is saved and another member of its group waits with saved
 // data. That member comes first, because a group that begins empty does so as a whole.
-func (v *meshView) dataToRecoverFirst(a *appPlan, home topology.Home) (*appPlan, topology.Home) {
+func (v *meshView) dataToRecoverFirst(a *appPlan, home state.Home) (*appPlan, state.Home) {
 	if a.group == nil || v.savedDataOf(a, home).HasSavedData() {
 		return a, home
 	}
@@ -64,11 +65,11 @@ func (v *meshView) dataToRecoverFirst(a *appPlan, home topology.Home) (*appPlan,
 }
 
 // dataThatGroupAwaits returns the data of a group whose host is off or removed, and that no recovery replaces yet.
-func (v *meshView) dataThatGroupAwaits(g *appGroup) []topology.CopyDataLocation {
+func (v *meshView) dataThatGroupAwaits(g *appGroup) []state.CopyDataLocation {
 	if g == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(g.homes), func(h topology.CopyDataLocation) bool {
+	return slices.DeleteFunc(slices.Clone(g.homes), func(h state.CopyDataLocation) bool {
 		transfer, _ := v.state.Transfer(h.Key())
 		home := v.hostStoringData(&h.Home)
 		return home != nil && home.obs.Alive || transfer.RestoresSavedData()
@@ -77,7 +78,7 @@ func (v *meshView) dataThatGroupAwaits(g *appGroup) []topology.CopyDataLocation 
 
 // dataLossRemedies lists a user's options for starting a copy whose data is unavailable, and suggests a host to start it on.
 // For a restore from a mirror, it prefers the mirror's own host.
-func (sc *scheduler) dataLossRemedies(a *appPlan, home topology.Home) topology.Remedies {
+func (sc *scheduler) dataLossRemedies(a *appPlan, home state.Home) state.Remedies {
 	a, home = sc.view.dataToRecoverFirst(a, home)
 	r := sc.view.dataLossRemedies(a, home, "")
 	switch holder, _ := sc.view.newestMirror(a, home); {
@@ -93,7 +94,7 @@ func (sc *scheduler) dataLossRemedies(a *appPlan, home topology.Home) topology.R
 
 // RemediesFor lists a user's options for starting a copy on the given host when its data is unavailable. A copy without
 // data of its own gets those of its group.
-func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
+func RemediesFor(s *state.State, obs state.Observations, key topology.CopyKey, host string) state.Remedies {
 	view := newMeshView(s, obs)
 	a := view.app(key.App)
 	h, hasData := a.DataLocation(key.N)
@@ -111,15 +112,15 @@ func RemediesFor(s *topology.State, obs topology.Observations, key topology.Copy
 
 // RemediesWithoutBackup is RemediesFor for a copy whose backup target has turned out to have no backup of it. The result is
 // zero while the copy has its data.
-func RemediesWithoutBackup(s *topology.State, obs topology.Observations, key topology.CopyKey) topology.Remedies {
+func RemediesWithoutBackup(s *state.State, obs state.Observations, key topology.CopyKey) state.Remedies {
 	view := newMeshView(s, obs)
 	a := view.app(key.App)
 	if a == nil {
-		return topology.Remedies{}
+		return state.Remedies{}
 	}
 	h, hasData := a.DataLocation(key.N)
 	if !hasData || view.isDataAvailable(h) {
-		return topology.Remedies{}
+		return state.Remedies{}
 	}
 
 	// Another member of the group comes first if it has saved data. Its backup counts only if a host has reported it.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -123,12 +124,12 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 }
 
 // missingDataReason names the first volume directory that a copy's host has lost. Only the host's event has the whole path.
-func missingDataReason(home topology.Home) string {
+func missingDataReason(home state.Home) string {
 	return "its data is missing: its directory " + home.Checkpoint.Missing.First() + " is gone"
 }
 
 // awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.
-func (sb *statusBuilder) awaitsDataHost(a *appPlan, home topology.Home, cs topology.CopyStatus) bool {
+func (sb *statusBuilder) awaitsDataHost(a *appPlan, home state.Home, cs topology.CopyStatus) bool {
 	if dataHost := sb.view.hostStoringData(&home); dataHost != nil && dataHost.obs.Alive || a.Stopped || a.MayStartWithoutData(home) {
 		return false
 	}
@@ -141,7 +142,7 @@ func (sb *statusBuilder) awaitsDataHost(a *appPlan, home topology.Home, cs topol
 
 // addRestoreCandidate sets d.Kept to the best leftover data from which the copy could be restored. It does so only if the copy's own
 // data is unavailable or may be incomplete.
-func (sb *statusBuilder) addRestoreCandidate(a *appPlan, home topology.Home, d *topology.CopyData) {
+func (sb *statusBuilder) addRestoreCandidate(a *appPlan, home state.Home, d *topology.CopyData) {
 	available := sb.view.isDataAvailable(home)
 	if available && d.Loss == "" && home.Older == nil {
 		return
@@ -155,7 +156,7 @@ func (sb *statusBuilder) addRestoreCandidate(a *appPlan, home topology.Home, d *
 }
 
 // dataTransferProgress returns the progress of a copy's transfer, or nil if there is none.
-func (sb *statusBuilder) dataTransferProgress(a *appPlan, home topology.Home) *topology.Moving {
+func (sb *statusBuilder) dataTransferProgress(a *appPlan, home state.Home) *topology.Moving {
 	transfer, ok := sb.view.state.Transfer(a.copyKey(home))
 	if !ok {
 		return nil
@@ -175,7 +176,7 @@ func (sb *statusBuilder) dataTransferProgress(a *appPlan, home topology.Home) *t
 }
 
 // WhyCopyCannotMoveTo returns why a host would refuse a copy that a user moves there, or "" if the host would take the copy.
-func WhyCopyCannotMoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+func WhyCopyCannotMoveTo(s *state.State, obs state.Observations, key topology.CopyKey, host string) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.currentHost {
@@ -185,7 +186,7 @@ func WhyCopyCannotMoveTo(s *topology.State, obs topology.Observations, key topol
 		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
 			return h.refusal(a.placementRequestForMove(a.copies[i]))
 		}
-		if a.Spec.Name == key.App && !ok && topology.BlockedByWorkerPolicy(s, key.App, host) { // the copy is not placed, so only its data would move
+		if a.Spec.Name == key.App && !ok && state.BlockedByWorkerPolicy(s, key.App, host) { // the copy is not placed, so only its data would move
 			return "refused by " + optInRule
 		}
 	}
@@ -203,14 +204,14 @@ func (a *appPlan) placementRequestForMove(c *copyPlan) *placementRequest {
 
 // Evacuation chooses new hosts for the copies that have their data on the given host, and explains why some must stay. It
 // never concentrates an app's copies so much that one host failure would break the app's quorum.
-func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+func Evacuation(s *state.State, obs state.Observations, host string) (moves []state.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
 	return (&scheduler{view, newMassFailureGate(view)}).evacuate(view.byName[host], false)
 }
 
 // evacuate chooses new hosts for the copies that have their data on the source host. Unless allowQuorumRisk is set, it
 // avoids moves after which one host failure would break an app's quorum.
-func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []state.MoveCopy, stay []topology.Unplaced) {
 	view := sc.view
 
 	for _, g := range view.groups {
@@ -240,7 +241,7 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 		for _, a := range g.apps {
 			a.dataTarget = to
 		}
-		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
+		moves = append(moves, state.MoveCopy{App: key.App, N: key.N, Host: to.Name})
 	}
 
 	// The remaining apps need not share a host, so choose a destination for each copy separately.
@@ -275,7 +276,7 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 			next := n.buildPlacement(to, c.Version)
 			to.reserve(a, next)
 			a.spreadCache, a.dataTarget = nil, to
-			moves = append(moves, topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
+			moves = append(moves, state.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
 		}
 	}
 	return moves, stay
@@ -283,7 +284,7 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 
 // dataUsage returns the size of a copy's data and the time of its last write. If the host has not reported them to this
 // leader, it uses the values last saved in the Raft state.
-func dataUsage(h *hostPlan, key topology.CopyKey, c topology.Checkpoint) (int64, time.Time) {
+func dataUsage(h *hostPlan, key topology.CopyKey, c state.Checkpoint) (int64, time.Time) {
 	if h != nil {
 		if o := h.obs.Copies[key]; o.DataBytes != 0 || !o.DataWritten.IsZero() {
 			return o.DataBytes, o.DataWritten

@@ -9,6 +9,7 @@ package planner
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -20,7 +21,7 @@ import (
 //
 // It moves as few copies as possible: a copy stays unless its host is lost, is draining, or no
 // longer satisfies the app's requirements.
-func Decide(s *topology.State, obs topology.Observations) Decision {
+func Decide(s *state.State, obs state.Observations) Decision {
 	return newPlanner(s, obs).decide()
 }
 
@@ -51,7 +52,7 @@ type planner struct {
 	groups       *groupPlanner
 }
 
-func newPlanner(s *topology.State, obs topology.Observations) *planner {
+func newPlanner(s *state.State, obs state.Observations) *planner {
 	view := newMeshView(s, obs)
 	gate := newMassFailureGate(view)
 	sc, d := &scheduler{view, gate}, newDecisionBuilder(view, gate)
@@ -159,7 +160,7 @@ func (p *planner) decide() Decision {
 // Decide is level-triggered, so the proposer may drop any command and decide again. It must
 // decide again after a Place, because a large change takes several decisions.
 type Decision struct {
-	Commands []topology.Command
+	Commands []state.Command
 	Moves    []topology.Move
 	Unplaced []topology.Unplaced
 	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
@@ -174,7 +175,7 @@ type Decision struct {
 	OpensIn time.Duration
 	Wake    time.Duration // decide again after this delay even if nothing changes; 0: no need
 
-	Rounds map[string][]topology.CopyRest // stopped copies whose mirrors need a final update, by the mirror's host
+	Rounds map[string][]state.CopyRest // stopped copies whose mirrors need a final update, by the mirror's host
 
 	YieldsAddress string // the cordoned host that is to give up the address of the ingress
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -17,19 +18,19 @@ type decisionBuilder struct {
 	atomicOps int // number of ops at the start that must go into one command, even beyond maxOps
 	// When a group moves, dataHostChanges records the new home of those copies that are not
 	// currently assigned to a host.
-	dataHostChanges       []topology.DataRelocation
-	rollouts              []topology.SetRollout // at most one for each app
-	runs                  []topology.RunRecord
+	dataHostChanges       []state.DataRelocation
+	rollouts              []state.SetRollout // at most one for each app
+	runs                  []state.RunRecord
 	expiredJobs           []string // finished jobs to delete
-	leaseEnds             []topology.EndLease
-	addresses             []topology.LeaseGrant
-	transfers             []topology.AdvanceTransfer
-	mirrors               []topology.Command // commands that change holders, begin recoveries, or begin and end one-off runs
-	stages                []topology.AdvanceRuleRollout
-	unfit                 []topology.UnfitHost // hosts on which an app's replacement copy has failed
-	expiredBalanceEntries []uint64             // entries of the rebalance budget whose time window has expired
-	failingHost           string               // the host that copies leave because they keep failing there
-	granted               map[string]bool      // apps and addresses whose lease this decision grants
+	leaseEnds             []state.EndLease
+	addresses             []state.LeaseGrant
+	transfers             []state.AdvanceTransfer
+	mirrors               []state.Command // commands that change holders, begin recoveries, or begin and end one-off runs
+	stages                []state.AdvanceRuleRollout
+	unfit                 []state.UnfitHost // hosts on which an app's replacement copy has failed
+	expiredBalanceEntries []uint64          // entries of the rebalance budget whose time window has expired
+	failingHost           string            // the host that copies leave because they keep failing there
+	granted               map[string]bool   // apps and addresses whose lease this decision grants
 	out                   Decision
 }
 
@@ -50,16 +51,16 @@ func newDecisionBuilder(view *meshView, gate *massFailureGate) *decisionBuilder 
 
 // placementOp is one change of a placement, with the move that results from it.
 type placementOp struct {
-	put      *topology.Placement
-	grant    *topology.LeaseGrant // the singleton lease to grant together with the new placement; may be nil
-	remove   topology.CopyKey     // the copy to remove, if put is nil
-	remember bool                 // the removed copy must return to its host
+	put      *state.Placement
+	grant    *state.LeaseGrant // the singleton lease to grant together with the new placement; may be nil
+	remove   topology.CopyKey  // the copy to remove, if put is nil
+	remember bool              // the removed copy must return to its host
 	move     *topology.Move
 	transfer uint64 // id of the transfer that brought the copy's data to its new host; 0 if none
 }
 
 // updatePlacement gives an existing copy a new placement. If the host changes, it also records the move and its reason.
-func (d *decisionBuilder) updatePlacement(a *appPlan, c *copyPlan, next topology.Placement, reason string) {
+func (d *decisionBuilder) updatePlacement(a *appPlan, c *copyPlan, next state.Placement, reason string) {
 	var move *topology.Move
 	if c.Host != next.Host {
 		move = &topology.Move{Copy: next.Key(), From: c.Host, To: next.Host, Reason: reason}
@@ -81,8 +82,8 @@ func (d *decisionBuilder) updatePlacement(a *appPlan, c *copyPlan, next topology
 }
 
 // addPlacement places a new copy.
-func (d *decisionBuilder) addPlacement(a *appPlan, next topology.Placement) {
-	c := &copyPlan{app: a, Placement: topology.Placement{App: next.App, N: next.N, Host: next.Host}}
+func (d *decisionBuilder) addPlacement(a *appPlan, next state.Placement) {
+	c := &copyPlan{app: a, Placement: state.Placement{App: next.App, N: next.N, Host: next.Host}}
 	d.updatePlacement(a, c, next, "")
 	list := a.copyListFor(next)
 	i, _ := findCopy(*list, next.N)
@@ -132,16 +133,16 @@ func (d *decisionBuilder) restartInPlace(a *appPlan, c *copyPlan, version string
 
 // leaseGrantFor returns the lease grant that must accompany the placement of a singleton. It returns nil for other apps, for
 // a stopped copy, and if the host already holds the lease.
-func (d *decisionBuilder) leaseGrantFor(a *appPlan, next topology.Placement) *topology.LeaseGrant {
+func (d *decisionBuilder) leaseGrantFor(a *appPlan, next state.Placement) *state.LeaseGrant {
 	h := d.view.byName[next.Host]
 	if !a.Spec.Singleton || next.Stopped || a.holdsLease(h) {
 		return nil
 	}
 	l := &a.lease
-	g := &topology.LeaseGrant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
+	g := &state.LeaseGrant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
 	// The rest of this decision sees the new lease.
 	*l = lease{
-		Lease:  topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers},
+		Lease:  state.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers},
 		exists: true, live: true, left: g.Timers.Grace,
 	}
 	d.granted[next.App] = true
@@ -155,12 +156,12 @@ func (d *decisionBuilder) markChangesSoFarAtomic() { d.atomicOps = len(d.ops) }
 func (d *decisionBuilder) reachedChangeLimit() bool { return len(d.ops) >= maxOps }
 
 // setRollout records the next state of an app's rollout. The last call of a decision wins.
-func (d *decisionBuilder) setRollout(a *appPlan, c topology.SetRollout) {
+func (d *decisionBuilder) setRollout(a *appPlan, c state.SetRollout) {
 	c.App, c.Rollout.Version, c.Rollout.Started = a.Spec.Name, a.Version, a.Rollout.Started
 	entry := *a.AppEntry
 	entry.Rollout = c.Rollout
 	a.AppEntry = &entry
-	i := slices.IndexFunc(d.rollouts, func(r topology.SetRollout) bool { return r.App == c.App })
+	i := slices.IndexFunc(d.rollouts, func(r state.SetRollout) bool { return r.App == c.App })
 	if i < 0 {
 		d.rollouts = append(d.rollouts, c)
 		return
@@ -206,53 +207,53 @@ func (d *decisionBuilder) wakeAfter(delay time.Duration) {
 // is safe because any prefix of the list is consistent.
 func (d *decisionBuilder) build() Decision {
 	if ops := d.ops[:min(len(d.ops), max(maxOps, d.atomicOps))]; len(ops)+len(d.dataHostChanges) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{Place: d.placeCommand(ops)})
+		d.out.Commands = append(d.out.Commands, state.Command{Place: d.placeCommand(ops)})
 	}
 
 	for _, x := range d.transfers {
-		d.out.Commands = append(d.out.Commands, topology.Command{SetTransfer: &x})
+		d.out.Commands = append(d.out.Commands, state.Command{SetTransfer: &x})
 	}
 	d.out.Commands = append(d.out.Commands, d.mirrors...)
 	for _, s := range d.stages {
-		d.out.Commands = append(d.out.Commands, topology.Command{SetStage: &s})
+		d.out.Commands = append(d.out.Commands, state.Command{SetStage: &s})
 	}
 	for _, e := range d.leaseEnds {
-		d.out.Commands = append(d.out.Commands, topology.Command{EndLease: &e})
+		d.out.Commands = append(d.out.Commands, state.Command{EndLease: &e})
 	}
 	for _, g := range d.addresses {
-		d.out.Commands = append(d.out.Commands, topology.Command{GrantAddress: &g})
+		d.out.Commands = append(d.out.Commands, state.Command{GrantAddress: &g})
 	}
 	for _, r := range d.rollouts {
-		d.out.Commands = append(d.out.Commands, topology.Command{SetRollout: &r})
+		d.out.Commands = append(d.out.Commands, state.Command{SetRollout: &r})
 	}
 
 	if len(d.view.goneOrphans) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{Sweep: &topology.ForgetStoppedOrphans{Orphans: d.view.goneOrphans}})
+		d.out.Commands = append(d.out.Commands, state.Command{Sweep: &state.ForgetStoppedOrphans{Orphans: d.view.goneOrphans}})
 	}
 	if len(d.runs) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{RecordRuns: &topology.RecordRuns{Runs: d.runs}})
+		d.out.Commands = append(d.out.Commands, state.Command{RecordRuns: &state.RecordRuns{Runs: d.runs}})
 	}
 
 	for _, h := range d.view.hosts {
 		if d.view.isDrained(h) {
-			d.out.Commands = append(d.out.Commands, topology.Command{SetDrain: &topology.SetDrain{Host: h.Name, Drain: topology.DrainDrained}})
+			d.out.Commands = append(d.out.Commands, state.Command{SetDrain: &state.SetDrain{Host: h.Name, Drain: topology.DrainDrained}})
 		}
 	}
 
 	if list, lines := checkpointsToCommit(d.view.state, d.view.hosts), d.view.lineagesToCommit(); len(list)+len(lines) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.StoreDataCheckpoints{Checkpoints: list, Lineages: lines}})
+		d.out.Commands = append(d.out.Commands, state.Command{RecordData: &state.StoreDataCheckpoints{Checkpoints: list, Lineages: lines}})
 	}
 	d.out.Rounds = d.view.finalMirrorSyncsByHost()
 
 	for _, name := range d.expiredJobs {
-		d.out.Commands = append(d.out.Commands, topology.Command{DeleteApp: &topology.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
+		d.out.Commands = append(d.out.Commands, state.Command{DeleteApp: &state.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
 	}
 	return d.out
 }
 
 // placeCommand combines placement changes into a single Raft command, and records which of them move a copy to another host.
-func (d *decisionBuilder) placeCommand(ops []placementOp) *topology.UpdatePlacements {
-	place := &topology.UpdatePlacements{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.expiredBalanceEntries, Rehomed: d.dataHostChanges}
+func (d *decisionBuilder) placeCommand(ops []placementOp) *state.UpdatePlacements {
+	place := &state.UpdatePlacements{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.expiredBalanceEntries, Rehomed: d.dataHostChanges}
 	if d.failingHost != "" {
 		place.Repaid = d.view.obs.Repaid
 	}
@@ -270,9 +271,9 @@ func (d *decisionBuilder) placeCommand(ops []placementOp) *topology.UpdatePlacem
 			place.Remember = append(place.Remember, o.remove)
 		}
 		if from, ok := d.view.dataLeftBehind(o); ok || o.transfer != 0 {
-			place.Rehomed = append(place.Rehomed, topology.DataRelocation{Copy: o.put.Key(), Transfer: o.transfer})
+			place.Rehomed = append(place.Rehomed, state.DataRelocation{Copy: o.put.Key(), Transfer: o.transfer})
 			if o.move != nil && o.transfer == 0 {
-				o.move.Reason = topology.DescribeStartWithoutData(from)
+				o.move.Reason = state.DescribeStartWithoutData(from)
 			}
 		}
 		if o.move != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -16,7 +17,7 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 	}
 	a.afterListChecked = true
 
-	if name := topology.FirstMissingCertificate(v.state, a.Spec); name != "" {
+	if name := state.FirstMissingCertificate(v.state, a.Spec); name != "" {
 		a.awaitedJob, a.awaitedFromLeader = a, "the certificate of "+name
 	} else if a.programOf(a.Spec.Run).Unread {
 		a.awaitedJob, a.awaitedFromLeader = a, "the leader to read the package of "+a.Spec.Name
@@ -74,7 +75,7 @@ func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
 
 // decideAssumingJobsSucceed is the variant of Decide for previews. It assumes that pending and running jobs succeed, so that no app
 // waits for them.
-func decideAssumingJobsSucceed(s *topology.State, obs topology.Observations) Decision {
+func decideAssumingJobsSucceed(s *state.State, obs state.Observations) Decision {
 	p := newPlanner(s, obs)
 	for _, a := range p.view.apps {
 		if a.awaitedJob != nil && !a.awaitedJob.jobNeedsUserAction() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -15,7 +16,7 @@ import (
 // their hosts. An app that reads its copy index would see a different one in the replacement. During a rollout, moves follow
 // the rollout's limits instead.
 func (a *appPlan) usesStartFirstMoves() bool {
-	return a.allowsReplacements() && a.replacesLost && len(a.HostsToAvoid()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
+	return a.allowsReplacements() && a.replacesLost && len(a.HostsToAvoid()) < state.MaxTried && !usesCopyNumber(a.Versions[a.Version])
 }
 
 // usesCopyNumber reports whether an app passes the copy number to its copies. A number in runtime_dir does not count,
@@ -73,7 +74,7 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 		return false
 	}
 
-	p.startReplacement(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
+	p.startReplacement(a, n, to, state.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
 	return true
 }
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -45,7 +45,7 @@ func (v *meshView) newVersionTrafficOf(a *appPlan) *newVersionTraffic {
 			t.counted, t.silentHost = 0, h.Name
 		case ok && o.Age < trafficCountsTimeout:
 			t.counted, t.age = min(t.counted, o.Counted), max(t.age, o.Age)
-			if o.Age > topology.MissedReport {
+			if o.Age > state.MissedReport {
 				t.silentHost = h.Name
 			}
 		}

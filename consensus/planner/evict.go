@@ -3,11 +3,12 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // WhyNoOtherHostFits returns why no other host would take a copy now; empty if one would.
-func WhyNoOtherHostFits(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
+func WhyNoOtherHostFits(s *state.State, obs state.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {
@@ -29,7 +30,7 @@ func WhyNoOtherHostFits(s *topology.State, obs topology.Observations, key topolo
 // hostsToAvoid returns the hosts that an evicted copy must avoid for a while.
 func (c *copyPlan) hostsToAvoid() []string {
 	tried := append(slices.Clone(c.failedHosts()), c.Host)
-	return tried[max(len(tried)-topology.MaxTried, 0):]
+	return tried[max(len(tried)-state.MaxTried, 0):]
 }
 
 // isAskedToLeave reports whether a copy must leave its host because of a drain, an eviction, a user's move or place.avoid.

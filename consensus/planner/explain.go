@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -14,7 +15,7 @@ type HostFitResult struct {
 
 // Explain returns the scheduler's verdict on every host, sorted by name, as if one copy of an app had to be placed
 // now. It returns nil for an app that does not exist.
-func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey) []HostFitResult {
+func Explain(s *state.State, obs state.Observations, key topology.CopyKey) []HostFitResult {
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {

@@ -3,6 +3,7 @@ package planner
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -16,7 +17,7 @@ func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 	if !ended && !a.isRollingBack() || !c.isBeyondLocalRepair() || a.KeepsData() || c.hasMountHome() || a.group != nil || c.Ended != nil || c.obs.GaveUp {
 		return ""
 	}
-	if len(c.failedHosts()) >= topology.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run
+	if len(c.failedHosts()) >= state.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run
 		return ""
 	}
 	if c.host.obs.Cordon == topology.CordonDiskFull && (c.host.obs.Unmeasured || c.hasUndeclaredData()) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // massFailureGate is a circuit breaker that pauses automatic moves when many hosts look unhealthy at once. The fault is then
@@ -40,12 +40,12 @@ func (g *massFailureGate) blocksMoves() bool { return g.shut || g.mayShut }
 func (h *hostPlan) isUnhealthy() bool { return Unhealthy(h.obs) }
 
 // Unhealthy reports whether a host is down in gossip or has missed its report. Too many such hosts pause automatic moves.
-func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= topology.MissedReport }
+func Unhealthy(o state.HostObs) bool { return !o.Alive || o.ReportAge >= state.MissedReport }
 
 // IsHostUp reports whether a host has reported to this leader, and either gossip or its reports say
 // that it is still there.
-func IsHostUp(o topology.HostObs) bool {
-	return o.Reported && (o.Alive || o.ReportAge < topology.MissedReport)
+func IsHostUp(o state.HostObs) bool {
+	return o.Reported && (o.Alive || o.ReportAge < state.MissedReport)
 }
 
 // EnoughHostsHealthy reports whether enough hosts are healthy to resume automatic moves after a mass failure. At most 20% may be
@@ -55,7 +55,7 @@ func EnoughHostsHealthy(hosts, unhealthy int) bool { return unhealthy*10 <= max(
 // detectMassFailure decides whether a mass failure pauses automatic moves. The pause begins when more than 30% of the
 // hosts, and more than one, are unhealthy. It ends once enough hosts have been healthy for gateOpenDelay. The second result
 // reports whether enough are healthy right now.
-func detectMassFailure(hosts, unhealthy int, obs topology.Observations) (movesPaused, enoughHealthy bool) {
+func detectMassFailure(hosts, unhealthy int, obs state.Observations) (movesPaused, enoughHealthy bool) {
 	enoughHealthy = EnoughHostsHealthy(hosts, unhealthy)
 	opens := enoughHealthy && obs.CalmFor >= gateOpenDelay
 	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, enoughHealthy
@@ -64,7 +64,7 @@ func detectMassFailure(hosts, unhealthy int, obs topology.Observations) (movesPa
 // DetectMassFailureByGossip reports whether a mass failure pauses automatic moves, and whether enough hosts are healthy now for the pause to end
 // after a delay. Followers call it, so that a new leader knows how much of that delay has passed. They get no host reports,
 // so it judges hosts by gossip alone.
-func DetectMassFailureByGossip(s *topology.State, obs topology.Observations) (movesPaused, enoughHealthy bool) {
+func DetectMassFailureByGossip(s *state.State, obs state.Observations) (movesPaused, enoughHealthy bool) {
 	hosts, unhealthy := 0, 0
 	for e := range s.EachHost() {
 		hosts++
@@ -78,7 +78,7 @@ func DetectMassFailureByGossip(s *topology.State, obs topology.Observations) (mo
 // DetectMassFailureByCounts decides from host counts alone whether a mass failure pauses automatic moves. It is for hosts that do not have
 // the Raft state.
 func DetectMassFailureByCounts(hosts, unhealthy int, wasPaused bool, healthyFor time.Duration) (movesPaused, enoughHealthy bool) {
-	return detectMassFailure(hosts, unhealthy, topology.Observations{GateShut: wasPaused, CalmFor: healthyFor})
+	return detectMassFailure(hosts, unhealthy, state.Observations{GateShut: wasPaused, CalmFor: healthyFor})
 }
 
 // The reasons shown for a copy that cannot move because too many hosts are, or just were, unhealthy.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // A copy without volumes takes the files of its directory along on each planned move. The move is an ordinary stop-first
@@ -48,14 +48,14 @@ func (d *decisionBuilder) beginFileTransfer(c *copyPlan, to *hostPlan) bool {
 			return false
 		}
 	}
-	d.mirrors = append(d.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Files: true}})
+	d.mirrors = append(d.mirrors, state.Command{MoveCopy: &state.MoveCopy{App: c.App, N: c.N, Host: to.Name, Files: true}})
 	c.changed = true // keep the other planners off the copy
 	return true
 }
 
 // moveTo gives a stopped copy its next placement. If the copy has files to take along, it begins their transfer instead. It
 // returns false if it can do neither.
-func (d *decisionBuilder) moveTo(c *copyPlan, next topology.Placement, reason string) bool {
+func (d *decisionBuilder) moveTo(c *copyPlan, next state.Placement, reason string) bool {
 	if next.Host != c.Host && c.host.reporting && c.carriesFiles() {
 		return d.beginFileTransfer(c, d.view.byName[next.Host])
 	}
@@ -95,7 +95,7 @@ func (p *movePlanner) copyFilesAhead(a *appPlan, c *copyPlan, excludedHosts []st
 
 // advanceFileTransfer advances the transfer of a copy without volumes, and places the copy once its files have arrived. It
 // returns a reason if the transfer must be aborted. failed is set if another attempt would end in the same way.
-func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer topology.Transfer) (abortReason string, failed bool) {
+func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer state.Transfer) (abortReason string, failed bool) {
 	target := p.view.byName[transfer.To]
 	progress := target.obs.Transfers[transfer.ID]
 	arrived, sourceLost := transfer.Final && progress.Done, a.isHostLost(c.host)
@@ -124,11 +124,11 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	case !c.Stopped: // movePlanner stops the copy
 	case c.Leaving == "" && !a.IsJob(): // a user has stopped the copy, and must not start it during the last pass
 		next := c.Placement
-		next.Leaving, next.Tried = topology.Clip(cmp.Or(leaveReason, "it moves to host "+transfer.To)), nil
+		next.Leaving, next.Tried = state.Clip(cmp.Or(leaveReason, "it moves to host "+transfer.To)), nil
 		p.draft.updatePlacement(a, c, next, "")
 	case !c.isConfirmedStopped() && !sourceLost || c.singletonCouldStillBeRunning():
 	case !transfer.Final:
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
+		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
 	case c.runEnded && a.Job.Active() && a.awaitedJob != nil: // the new placement would begin the next run too early
 	case arrived:
 		next := n.buildPlacement(target, version)
@@ -183,7 +183,7 @@ func (v *meshView) describeFileTransfer(c *copyPlan) string {
 		return ""
 	}
 	progress := v.byName[transfer.To].obs.Transfers[transfer.ID]
-	return fmt.Sprintf("its files move to %s (%s of %s)", transfer.To, topology.DataSize(progress.Bytes), topology.DataSize(progress.Total))
+	return fmt.Sprintf("its files move to %s (%s of %s)", transfer.To, state.DataSize(progress.Bytes), state.DataSize(progress.Total))
 }
 
 // whyFilesCannotMove returns why the files of a copy keep the group on its host, or "".

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -25,7 +26,7 @@ type placementRequest struct {
 	avoidHosts      []string       // hosts to avoid, such as those where the copy kept failing
 	paced           bool           // skip hosts that are busy starting other copies
 	skippedBusyHost bool           // set by choose if it skipped a host that is busy with other starts
-	home            *topology.Home // the host that has the copy's data; nil if no data binds the copy
+	home            *state.Home    // the host that has the copy's data; nil if no data binds the copy
 	homePath        string         // a mounted path of the home whose files bind the copy; empty if there is none
 	networkPaths    []string       // mounted paths that must be on a network file system, as on the copy's present host
 	carriesFiles    bool           // the host must receive the copy's directory, unless it is the present host
@@ -34,8 +35,8 @@ type placementRequest struct {
 	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
 	ranking         *hostRanking   // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
-	program topology.ProgramObs      // the architecture that the program in the spec's package needs
-	lacks   map[string]topology.Lack // what hosts lack to run the spec, by host
+	program state.ProgramObs      // the architecture that the program in the spec's package needs
+	lacks   map[string]state.Lack // what hosts lack to run the spec, by host
 
 	lastResort bool // a cordoned host is acceptable
 
@@ -72,11 +73,11 @@ func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, curr
 }
 
 // programOf returns what the leader knows of the packaged program that an app runs. The zero value admits all hosts.
-func (a *appPlan) programOf(run intent.Run) topology.ProgramObs {
-	if program, ok := topology.PackagedProgramOf(run); ok {
+func (a *appPlan) programOf(run intent.Run) state.ProgramObs {
+	if program, ok := state.PackagedProgramOf(run); ok {
 		return a.programs[program]
 	}
-	return topology.ProgramObs{}
+	return state.ProgramObs{}
 }
 
 // featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
@@ -170,7 +171,7 @@ var hostFilters = []filter{
 	}, {
 		check: (*placementRequest).needsAllow,
 		explain: func(n *placementRequest, h *hostPlan) string {
-			return "without " + topology.NeedsOf(n.spec).Describe(n.lacks[h.Name])
+			return "without " + state.NeedsOf(n.spec).Describe(n.lacks[h.Name])
 		},
 	}, {
 		check: (*placementRequest).antiAffinityAllows,
@@ -230,7 +231,7 @@ var capacityFilters = []filter{
 		},
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool {
-			return !n.carriesFiles || h.supportsMeshLevel(topology.WriterLevel) || n.app.copyByNumber(n.key.N).host == h
+			return !n.carriesFiles || h.supportsMeshLevel(state.WriterLevel) || n.app.copyByNumber(n.key.N).host == h
 		},
 		explain: func(*placementRequest, *hostPlan) string {
 			return "an agent of an earlier release, which cannot receive the copy's files"
@@ -299,7 +300,7 @@ func (h *hostPlan) deviceRefusal(n *placementRequest) string {
 }
 
 // networkRefusal returns why the host cannot give a copy its own network, or "".
-func (h *hostPlan) networkRefusal() topology.NoNetwork {
+func (h *hostPlan) networkRefusal() state.NoNetwork {
 	if h.obs.NoNetwork == "" && h.Block == 0 {
 		return "copy_range has no block left for it; set a larger one with ganglion mesh set"
 	}
@@ -493,7 +494,7 @@ func formatBytes(n int64) string {
 }
 
 // imageRefusal returns why a host cannot run an app's container image, or "".
-func imageRefusal(run intent.Run, h topology.HostObs) string {
+func imageRefusal(run intent.Run, h state.HostObs) string {
 	switch _, has := run.Layers[h.ImageArch]; {
 	case run.Image == "":
 	case h.NoImages:

@@ -3,14 +3,14 @@ package planner
 import (
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // writesStoppedReport returns a host's report that a copy has stopped writing to its data. The report includes the time of
 // the stop. It returns false if the host that has the data has reported no such thing.
-func (v *meshView) writesStoppedReport(a *appPlan, home topology.Home) (report topology.CopyRest, ok bool) {
+func (v *meshView) writesStoppedReport(a *appPlan, home state.Home) (report state.CopyRest, ok bool) {
 	if dataHost := v.hostStoringData(&home); dataHost != nil && dataHost.reporting && home.Checkpoint.Missing == "" {
-		if i := slices.IndexFunc(dataHost.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(home) }); i >= 0 {
+		if i := slices.IndexFunc(dataHost.obs.Rests, func(r state.CopyRest) bool { return r.Copy == a.copyKey(home) }); i >= 0 {
 			return dataHost.obs.Rests[i], true
 		}
 	}
@@ -19,11 +19,11 @@ func (v *meshView) writesStoppedReport(a *appPlan, home topology.Home) (report t
 
 // hostsNeedingFinalMirrorSync returns the hosts that mirror a stopped copy and have not tried to update their mirror since it
 // stopped. It omits hosts without a complete mirror, because a first update may take hours.
-func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, home topology.Home) (holders []string, stopReport topology.CopyRest) {
+func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, home state.Home) (holders []string, stopReport state.CopyRest) {
 	stopReport, ok := v.writesStoppedReport(a, home)
 	for _, x := range home.Holders {
 		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, home)
-		if ok && host.reporting && host.supportsMeshLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
+		if ok && host.reporting && host.supportsMeshLevel(state.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
 			holders = append(holders, x.Host)
 		}
 	}
@@ -32,13 +32,13 @@ func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, home topology.Home) (
 
 // finalMirrorSyncsByHost returns the stopped copies whose mirrors are due for a final update, keyed by the mirror's host.
 // The result becomes Decision.Rounds.
-func (v *meshView) finalMirrorSyncsByHost() (stoppedCopies map[string][]topology.CopyRest) {
+func (v *meshView) finalMirrorSyncsByHost() (stoppedCopies map[string][]state.CopyRest) {
 	for _, a := range v.apps {
 		for _, h := range a.Homes {
 			holders, stopReport := v.hostsNeedingFinalMirrorSync(a, h)
 			for _, host := range holders {
 				if stoppedCopies == nil {
-					stoppedCopies = map[string][]topology.CopyRest{}
+					stoppedCopies = map[string][]state.CopyRest{}
 				}
 				stoppedCopies[host] = append(stoppedCopies[host], stopReport)
 			}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"

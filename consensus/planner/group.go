@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -12,10 +13,10 @@ import (
 // appGroup is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
 // groupPlanner moves them, all together.
 type appGroup struct {
-	*topology.ColocationGroup
+	*state.ColocationGroup
 	apps  []*appPlan
-	homes []topology.CopyDataLocation
-	moves []topology.AppTransfer
+	homes []state.CopyDataLocation
+	moves []state.AppTransfer
 	// currentHost is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
 	// host of its data was removed.
 	currentHost   *hostPlan
@@ -41,7 +42,7 @@ type groupFit struct {
 
 // findGroups collects the apps that must share a host into groups, and finds each group's current host.
 func (v *meshView) findGroups() {
-	plans := map[*topology.ColocationGroup]*appGroup{}
+	plans := map[*state.ColocationGroup]*appGroup{}
 	for _, a := range v.apps {
 		group := v.state.ColocationGroup(a.Spec.Name)
 		if group == nil {
@@ -184,7 +185,7 @@ func (g *appGroup) findRefusal(h *hostPlan, includeUnplaced bool) hostRefusal {
 			return why
 		}
 
-		var coming []topology.Placement
+		var coming []state.Placement
 		for _, c := range a.copies {
 			if c.host != h && !c.runEnded {
 				coming = append(coming, c.Placement)
@@ -192,7 +193,7 @@ func (g *appGroup) findRefusal(h *hostPlan, includeUnplaced bool) hostRefusal {
 		}
 		if includeUnplaced {
 			for _, number := range a.copiesToPlace() {
-				coming = append(coming, topology.Placement{N: number, Version: a.Version})
+				coming = append(coming, state.Placement{N: number, Version: a.Version})
 			}
 		}
 
@@ -293,7 +294,7 @@ func (g *appGroup) isPinned() bool {
 // mayRestartWithoutData reports whether all members with data may restart without that data when their host is lost.
 func (g *appGroup) mayRestartWithoutData() bool {
 	return g.copyWithMountHome() == nil &&
-		!slices.ContainsFunc(g.homes, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
+		!slices.ContainsFunc(g.homes, func(h state.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
 }
 
 // groupStayReason returns why a group cannot leave its host without a user's request, or "" if it can.
@@ -354,16 +355,16 @@ func (v *meshView) rollbackRefusal(a *appPlan) string {
 	if a.group == nil {
 		return ""
 	}
-	revert := topology.SetRollout{App: a.Spec.Name, Rollout: a.Rollout, Revert: true}
-	if _, result := v.state.Apply(v.state.Revision()+1, topology.Command{SetRollout: &revert}); result.Err != nil {
+	revert := state.SetRollout{App: a.Spec.Name, Rollout: a.Rollout, Revert: true}
+	if _, result := v.state.Apply(v.state.Revision()+1, state.Command{SetRollout: &revert}); result.Err != nil {
 		return result.Err.Why
 	}
 	return ""
 }
 
 // groupMemberNames returns the member names of each group that one of apps belongs to. It omits groups of a single app.
-func groupMemberNames(s *topology.State, apps []intent.App) (list [][]string) {
-	seen := map[*topology.ColocationGroup]bool{nil: true}
+func groupMemberNames(s *state.State, apps []intent.App) (list [][]string) {
+	seen := map[*state.ColocationGroup]bool{nil: true}
 	for _, a := range apps {
 		if g := s.ColocationGroup(a.Name); !seen[g] && len(g.Apps) > 1 {
 			seen[g], list = true, append(list, g.Apps)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -24,8 +25,8 @@ func (p *groupPlanner) plan() {
 		} else if why := p.moveWithData(g); why != "" {
 			x := g.moves[0]
 			g.stopping = true // keep the other planners off the group until its transfers have ended
-			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{
-				Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why), Failed: g.movesOnlyFiles() && g.hasFailedTransfer(),
+			p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{
+				Copy: x.Key(), ID: x.ID, Ended: state.Clip(why), Failed: g.movesOnlyFiles() && g.hasFailedTransfer(),
 			})
 		}
 	}
@@ -33,7 +34,7 @@ func (p *groupPlanner) plan() {
 
 // hasFailedTransfer reports whether the target of a moving group cannot fetch the files of a copy.
 func (g *appGroup) hasFailedTransfer() bool {
-	return slices.ContainsFunc(g.moves, func(x topology.AppTransfer) bool { return g.targetHost.obs.Transfers[x.ID].Why != "" })
+	return slices.ContainsFunc(g.moves, func(x state.AppTransfer) bool { return g.targetHost.obs.Transfers[x.ID].Why != "" })
 }
 
 // moveWithoutData moves a group that has no volumes, or restarts without them. If a copy has files to take along, it only
@@ -114,7 +115,7 @@ func (p *groupPlanner) hostLossMoveReason(g *appGroup) string {
 	case g.currentHost != nil && (slices.ContainsFunc(g.apps, keeps) || !p.isHostLost(g, g.currentHost) || p.gate.blocksMoves()):
 		return ""
 	case len(g.homes) > 0:
-		return topology.DescribeStartWithoutData(g.homes[0].Host)
+		return state.DescribeStartWithoutData(g.homes[0].Host)
 	}
 	return "host " + g.currentHost.Name + " is lost"
 }
@@ -167,7 +168,7 @@ func (p *groupPlanner) stopCopies(g *appGroup, reason string) bool {
 			stopped = false
 		case c.Leaving == "" && (!lost || len(g.moves) > 0):
 			next := c.Placement
-			next.Leaving, stopped = topology.Clip(reason), false
+			next.Leaving, stopped = state.Clip(reason), false
 			if g.requestedHost != nil && g.requestedHost != c.host {
 				next.Goal = g.requestedHost.Name
 			}
@@ -212,7 +213,7 @@ func (p *groupPlanner) endRun(c *copyPlan, hostLost bool) bool {
 		return true
 	}
 	if hostLost && a.Spec.Restart.Never {
-		p.draft.runs = append(p.draft.runs, topology.RunRecord{
+		p.draft.runs = append(p.draft.runs, state.RunRecord{
 			App: a.Spec.Name, Of: a.Job.Run.Index, At: p.jobs.unixNow(), Host: c.Host, Outcome: topology.RunFailed, Why: noRetryReason(c),
 		})
 	}
@@ -260,7 +261,7 @@ func (p *groupPlanner) placeOnTarget(g *appGroup, reason string) {
 	// The data of copies without a placement moves too.
 	for _, h := range g.homes {
 		if id := transfers[h.Key()]; !placed[h.Key()] && (id != 0 || !h.IsOn(g.targetHost.Host)) {
-			p.draft.dataHostChanges = append(p.draft.dataHostChanges, topology.DataRelocation{Copy: h.Key(), Transfer: id, Host: g.targetHost.Name})
+			p.draft.dataHostChanges = append(p.draft.dataHostChanges, state.DataRelocation{Copy: h.Key(), Transfer: id, Host: g.targetHost.Name})
 		}
 	}
 
@@ -273,7 +274,7 @@ func (p *groupPlanner) placeOnTarget(g *appGroup, reason string) {
 func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 	target := p.view.byName[g.moves[0].To]
 	g.targetHost, g.waitReason = target, "copies its data"
-	g.stopping = g.hasLeavingCopies() || slices.ContainsFunc(g.moves, func(transfer topology.AppTransfer) bool { return transfer.Final })
+	g.stopping = g.hasLeavingCopies() || slices.ContainsFunc(g.moves, func(transfer state.AppTransfer) bool { return transfer.Final })
 	if why := p.abortReason(g); why != "" || !target.reporting || target.obs.Suspect {
 		g.waitReason = "waits for host " + target.Name
 		return why
@@ -306,7 +307,7 @@ func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 			continue
 		}
 		if done = done && transfer.Final && target.obs.Transfers[transfer.ID].Done; !transfer.Final {
-			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: transfer.Key(), ID: transfer.ID, Final: true})
+			p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: transfer.Key(), ID: transfer.ID, Final: true})
 		}
 	}
 	if g.waitReason = "has stopped, and copies its last writes"; done {
@@ -322,11 +323,11 @@ func (g *appGroup) hasLeavingCopies() bool {
 
 // representativeTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
 // there is one, or else the first transfer of volumes, or else the first transfer.
-func (g *appGroup) representativeTransfer() topology.AppTransfer {
-	if i := slices.IndexFunc(g.moves, topology.AppTransfer.RestoresSavedData); i >= 0 {
+func (g *appGroup) representativeTransfer() state.AppTransfer {
+	if i := slices.IndexFunc(g.moves, state.AppTransfer.RestoresSavedData); i >= 0 {
 		return g.moves[i]
 	}
-	return g.moves[max(0, slices.IndexFunc(g.moves, func(x topology.AppTransfer) bool { return !x.Files }))]
+	return g.moves[max(0, slices.IndexFunc(g.moves, func(x state.AppTransfer) bool { return !x.Files }))]
 }
 
 func (g *appGroup) moveReason() string {
@@ -421,7 +422,7 @@ func (p *groupPlanner) beginMissingTransfers(g *appGroup) (complete bool) {
 		}
 
 		complete = false
-		move, why := topology.MoveCopy{Empty: lead.Empty}, ""
+		move, why := state.MoveCopy{Empty: lead.Empty}, ""
 		if lead.RestoresSavedData() {
 			move, why = p.view.recoverySource(g.member(h.App), h.Home)
 			move.Source.Auto = lead.Source.Auto && move.Source.Holder.ID != 0
@@ -430,7 +431,7 @@ func (p *groupPlanner) beginMissingTransfers(g *appGroup) (complete bool) {
 			g.waitReason = p.view.noRecoverySourceReason(h, why, g.targetHost.Name)
 		} else if len(p.draft.mirrors) < maxOps {
 			move.App, move.N, move.Host, move.With = h.App, h.N, g.targetHost.Name, lead.ID
-			p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
+			p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &move})
 		}
 	}
 	return complete
@@ -439,13 +440,13 @@ func (p *groupPlanner) beginMissingTransfers(g *appGroup) (complete bool) {
 // recoverySource chooses where an app gets its data when it has to move because an app of its group is being restored on a new
 // host. The first choice is the original data, then the newest mirror, then empty volumes if the app allows that. If there
 // is no source, it returns the reason.
-func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
+func (v *meshView) recoverySource(a *appPlan, h state.Home) (move state.MoveCopy, why string) {
 	holder, newest := v.newestMirror(a, h)
 	switch {
 	case v.isDataAvailable(h):
 	case newest.Taken != 0:
 		move.Source = v.restoreSourceFromMirror(holder, newest)
-	case slices.ContainsFunc(h.Holders, func(x topology.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].reporting }):
+	case slices.ContainsFunc(h.Holders, func(x state.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].reporting }):
 		why = noMirrorReason(v, h)
 	case a.MayStartWithoutData(h), !a.CopyStoresVolumes(h):
 		move.Empty = true
@@ -469,7 +470,7 @@ func (v *meshView) groupRecoveryBlocker(g *appGroup, recovered topology.CopyKey,
 	return ""
 }
 
-func (v *meshView) noRecoverySourceReason(h topology.CopyDataLocation, why, to string) string {
+func (v *meshView) noRecoverySourceReason(h state.CopyDataLocation, why, to string) string {
 	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
 	// Clearing this flag removes --restore from the suggested fixes. That option would affect the whole group, not just
 	// this one.
@@ -479,7 +480,7 @@ func (v *meshView) noRecoverySourceReason(h topology.CopyDataLocation, why, to s
 
 // WhyRecoveryMustWait checks a planned restore of a copy on another host. The apps of its group must move there too, so the restore has
 // to wait if their data is unavailable. It returns the reason for that wait, or "".
-func WhyRecoveryMustWait(s *topology.State, obs topology.Observations, move topology.MoveCopy) string {
+func WhyRecoveryMustWait(s *state.State, obs state.Observations, move state.MoveCopy) string {
 	if s.ColocationGroup(move.App) == nil {
 		return ""
 	}
@@ -500,8 +501,8 @@ func (v *meshView) groupMayFailOver(g *appGroup, a *appPlan) bool {
 
 // groupStatus returns the status of each group. The current view supplies their hosts. The view after
 // a planning pass supplies pending moves and the reasons for waiting.
-func groupStatus(afterPlanning, current *meshView) map[*topology.ColocationGroup]*topology.GroupStatus {
-	list := map[*topology.ColocationGroup]*topology.GroupStatus{}
+func groupStatus(afterPlanning, current *meshView) map[*state.ColocationGroup]*topology.GroupStatus {
+	list := map[*state.ColocationGroup]*topology.GroupStatus{}
 	for i, g := range current.groups {
 		st := &topology.GroupStatus{Apps: g.Apps}
 		list[g.ColocationGroup] = st

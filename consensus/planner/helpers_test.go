@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 

@@ -3,12 +3,13 @@ package planner
 import (
 	"fmt"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // describeDataHost names the host of a copy's data in a message, as "h1, which has its data". A status adds the size and
 // the age of the data.
-func (v *meshView) describeDataHost(a *appPlan, home topology.Home) string {
+func (v *meshView) describeDataHost(a *appPlan, home state.Home) string {
 	text := home.Host + ", which has its data"
 	if !v.showDataDetails {
 		return text
@@ -18,9 +19,9 @@ func (v *meshView) describeDataHost(a *appPlan, home topology.Home) string {
 	case bytes == 0 && written.IsZero():
 		return text
 	case written.IsZero() || v.obs.Now.IsZero():
-		return fmt.Sprintf("%s (%s)", text, topology.DataSize(bytes))
+		return fmt.Sprintf("%s (%s)", text, state.DataSize(bytes))
 	default:
-		return fmt.Sprintf("%s (%s, written %s)", text, topology.DataSize(bytes), topology.Ago(v.obs.Now.Sub(written)))
+		return fmt.Sprintf("%s (%s, written %s)", text, state.DataSize(bytes), state.Ago(v.obs.Now.Sub(written)))
 	}
 }
 
@@ -34,7 +35,7 @@ func (v *meshView) describeDataHostOf(c *copyPlan) string {
 }
 
 // hostStoringData returns the host that stores a copy's data, or nil if it was removed from the mesh.
-func (v *meshView) hostStoringData(location *topology.Home) *hostPlan {
+func (v *meshView) hostStoringData(location *state.Home) *hostPlan {
 	if host := v.byName[location.Host]; host != nil && location.IsOn(host.Host) {
 		return host
 	}
@@ -122,13 +123,13 @@ func (p *transferPlanner) plan(a *appPlan) {
 			why = p.advanceTransfer(a, c, x)
 		}
 		if why != "" {
-			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why), Failed: failed})
+			p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: c.Key(), ID: x.ID, Ended: state.Clip(why), Failed: failed})
 		}
 	}
 }
 
 // advanceTransfer advances a transfer. It returns a reason if the transfer must be aborted.
-func (p *transferPlanner) advanceTransfer(a *appPlan, c *copyPlan, transfer topology.Transfer) (abortReason string) {
+func (p *transferPlanner) advanceTransfer(a *appPlan, c *copyPlan, transfer state.Transfer) (abortReason string) {
 	target := p.view.byName[transfer.To]
 	progress := target.obs.Transfers[transfer.ID]
 	sourceLost := !c.host.obs.Alive && a.isHostLost(c.host)
@@ -171,7 +172,7 @@ func (p *transferPlanner) advanceTransfer(a *appPlan, c *copyPlan, transfer topo
 		p.markLeaving(a, c, transfer)
 		return ""
 	case !dataReady && !transfer.Final:
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
+		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
 		return ""
 	case !dataReady:
 		return ""
@@ -199,7 +200,7 @@ func (c *copyPlan) singletonCouldStillBeRunning() bool {
 
 // stopCopy stops a copy for its final data sync, unless update.min_ready or update.parallel makes it wait. If the move is
 // part of a drain, it also waits until enough of the other copies are healthy.
-func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
+func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x state.Transfer) {
 	if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || x.Paced && c.mustDelayStoppingPrimary(p.view.isTransferring) {
 		return
 	}
@@ -211,7 +212,7 @@ func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer)
 }
 
 // markLeaving marks a copy as leaving, which keeps it stopped until its transfer has ended.
-func (p *transferPlanner) markLeaving(a *appPlan, c *copyPlan, x topology.Transfer) {
+func (p *transferPlanner) markLeaving(a *appPlan, c *copyPlan, x state.Transfer) {
 	next := c.Placement
 	next.Leaving = "a user moves it to host " + x.To
 	p.draft.updatePlacement(a, c, next, "")
@@ -225,7 +226,7 @@ func (v *meshView) isTransferring(c *copyPlan) bool {
 
 // checkpointsToCommit returns the data checkpoints that hosts have reported and the state has not recorded yet. A checkpoint
 // summarizes a copy's volumes as its host last saw them.
-func checkpointsToCommit(s *topology.State, hosts []*hostPlan) (list []topology.CopyCheckpoint) {
+func checkpointsToCommit(s *state.State, hosts []*hostPlan) (list []state.CopyCheckpoint) {
 	for _, host := range hosts {
 		for _, c := range host.obs.Checkpoints {
 			if h, ok := c.IsNewerThanStored(s); ok && h.IsOn(host.Host) && len(list) < maxOps {

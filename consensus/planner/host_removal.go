@@ -4,19 +4,20 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // DataEvacuationPlan describes what has to happen to the data on a live host before the host is removed.
 type DataEvacuationPlan struct {
-	Moves []topology.MoveCopy // the moves to begin now
+	Moves []state.MoveCopy    // the moves to begin now
 	Waits string              // message that names a pending data move; empty if none is left
 	Stay  []topology.Unplaced // copies whose data cannot move, and would be lost if the host were removed
 }
 
 // PlanDataEvacuation plans the next moves of the data on a host. A move that has failed since the drain began is listed in Stay
 // and not retried, because each attempt stops its copy.
-func PlanDataEvacuation(s *topology.State, obs topology.Observations, host string) (plan DataEvacuationPlan) {
+func PlanDataEvacuation(s *state.State, obs state.Observations, host string) (plan DataEvacuationPlan) {
 	view := newMeshView(s, obs)
 	sc, source := &scheduler{view, newMassFailureGate(view)}, view.byName[host]
 	moves, stay := sc.evacuate(source, true) // accept a risk to app quorums: too few hosts may be left, and an alert reports it
@@ -53,8 +54,8 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 // cannot leave. It returns neither if no move needs to begin now. The last two arguments are the result of
 // scheduler.evacuate for that host.
 func (sc *scheduler) dataMoveForHostRemoval(
-	a *appPlan, home topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced,
-) (_ []topology.MoveCopy, why string) {
+	a *appPlan, home state.Home, plannedMoves []state.MoveCopy, unmovable []topology.Unplaced,
+) (_ []state.MoveCopy, why string) {
 	if a.Spec.PerHost {
 		return nil, "the volumes of a per_host app do not move; save them with ganglion cp"
 	}
@@ -72,12 +73,12 @@ func (sc *scheduler) dataMoveForHostRemoval(
 	case home.Stayed != "" && sc.view.byName[home.Host].Drain != topology.DrainNone:
 		return nil, "its last move failed, " + home.Stayed
 	case a.group != nil, a.copyByNumber(home.N) != nil && !a.IsJob():
-		return slices.DeleteFunc(slices.Clone(plannedMoves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
+		return slices.DeleteFunc(slices.Clone(plannedMoves), func(m state.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
 	case a.copyByNumber(home.N) != nil: // a job's data moves only after the drain has removed the job's placement
 		return nil, ""
 	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
 		_, votes := sc.view.obs.Voters[x.Name]
-		return votes && !x.supportsMeshLevel(topology.LineageLevel)
+		return votes && !x.supportsMeshLevel(state.LineageLevel)
 	}):
 		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
 	}
@@ -85,14 +86,14 @@ func (sc *scheduler) dataMoveForHostRemoval(
 	n := a.placementRequestForRecovery(home)
 	n.avoidHosts = []string{home.Host}
 	if to := sc.choose(n); to != nil {
-		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
+		return []state.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
 	}
 	return nil, sc.refusal(n)
 }
 
 // whyMirrorBlocksRemoval returns why a host must not be removed, if it has the newest mirror of a copy whose own data is
 // unavailable. Otherwise it returns "".
-func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, home topology.Home) string {
+func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, home state.Home) string {
 	if holder, _ := v.newestMirror(a, home); holder.Host != host.Name || v.isDataAvailable(home) {
 		return ""
 	}
@@ -100,14 +101,14 @@ func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, home topol
 }
 
 // isDataAvailable reports whether the host that stores a copy's data is alive, and none of that data is missing.
-func (v *meshView) isDataAvailable(home topology.Home) bool {
+func (v *meshView) isDataAvailable(home state.Home) bool {
 	dataHost := v.hostStoringData(&home)
 	return dataHost != nil && dataHost.obs.Alive && home.Checkpoint.Missing == ""
 }
 
 // advanceDataOnlyTransfer advances the data transfer of a copy that has no placement. It returns a reason if the transfer
 // must be aborted.
-func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, home topology.Home, transfer topology.Transfer) (abortReason string) {
+func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, home state.Home, transfer state.Transfer) (abortReason string) {
 	to, from := p.view.byName[transfer.To], p.view.hostStoringData(&home)
 	progress := to.obs.Transfers[transfer.ID]
 	switch {
@@ -117,13 +118,13 @@ func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, home topology.Home
 	case to.Drain != topology.DrainNone:
 		return "host " + transfer.To + " is being emptied"
 	case transfer.Final && progress.Done:
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Arrived: true})
+		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Arrived: true})
 	case from == nil || a.isHostLost(from):
 		return "host " + transfer.From + " is lost"
 	case progress.Why != "":
 		return progress.Why
 	case !transfer.Final && from.reporting && !slices.Contains(p.view.orphans[a.copyKey(home)], from):
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Final: true})
+		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Final: true})
 	}
 	return ""
 }

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // SettingsDecision is the result of PlanHostSettingsRollout.
 type SettingsDecision struct {
-	Give  *topology.SendSettingsToHost // the command to commit now, or nil
-	Waits map[string]string            // why each host that has yet to apply its changed settings is waiting
+	Give  *state.SendSettingsToHost // the command to commit now, or nil
+	Waits map[string]string         // why each host that has yet to apply its changed settings is waiting
 }
 
 // PlanHostSettingsRollout decides which host applies its changed agent settings next. That restarts the agent, so hosts go one at a
@@ -19,12 +19,12 @@ type SettingsDecision struct {
 //
 // The callback returns the Raft voters and whether each is responsive. It is called only while some host's settings are
 // pending or being applied.
-func PlanHostSettingsRollout(s *topology.State, obs topology.Observations, getVoters func() map[string]bool) (d SettingsDecision) {
-	activeHost := topology.HostBeingConfigured(s)
+func PlanHostSettingsRollout(s *state.State, obs state.Observations, getVoters func() map[string]bool) (d SettingsDecision) {
+	activeHost := state.HostBeingConfigured(s)
 	var due []string
 	for h := range s.EachHost() {
 		o := obs.Hosts[h.Name]
-		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && topology.HostSettingsOutdated(s, h) {
+		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && state.HostSettingsOutdated(s, h) {
 			due = append(due, h.Name)
 		}
 	}
@@ -42,7 +42,7 @@ func PlanHostSettingsRollout(s *topology.State, obs topology.Observations, getVo
 		// If the host has not come back and its settings were changed again, assign the new ones without waiting. They may
 		// fix the problem.
 		if obs.Settled && (why == "" || dueAgain && !h.reporting) {
-			d.Give = &topology.SendSettingsToHost{Host: activeHost, Done: why == ""}
+			d.Give = &state.SendSettingsToHost{Host: activeHost, Done: why == ""}
 		}
 		d.Waits[activeHost] = cmp.Or(why, "it is done")
 	}
@@ -59,7 +59,7 @@ func PlanHostSettingsRollout(s *topology.State, obs topology.Observations, getVo
 			why = view.agentRestartRisk(h)
 		}
 		if d.Waits[name] = cmp.Or(why, "it is next"); why == "" {
-			d.Give, activeHost = &topology.SendSettingsToHost{Host: name}, name
+			d.Give, activeHost = &state.SendSettingsToHost{Host: name}, name
 		}
 	}
 	return d

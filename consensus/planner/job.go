@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
@@ -63,7 +64,7 @@ func (a *appPlan) currentRunCopy() *copyPlan {
 // when the host is lost and no retry is allowed. A success counts even if it is reported for an earlier placement of the
 // run, because the copy may have finished just as it was moved or stopped.
 func (p *jobPlanner) recordRunEnd(a *appPlan, c *copyPlan) bool {
-	r := topology.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow(), Host: c.Host, Why: topology.Clip(c.obs.Why)}
+	r := state.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow(), Host: c.Host, Why: state.Clip(c.obs.Why)}
 	switch {
 	case c.reported && c.obs.Done > a.Job.Run.Index:
 		r.Outcome = topology.RunDone
@@ -117,7 +118,7 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 		return
 	}
 
-	if ended := slices.ContainsFunc(p.draft.runs, func(r topology.RunRecord) bool { return r.App == a.Spec.Name }); ended || p.beginIfDue(a) {
+	if ended := slices.ContainsFunc(p.draft.runs, func(r state.RunRecord) bool { return r.App == a.Spec.Name }); ended || p.beginIfDue(a) {
 		return // continue in the next planning pass, once the run's record is committed
 	}
 	if !a.Job.Active() {
@@ -154,7 +155,7 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 // beginIfDue records that a job's run begins, or why a due run does not. It reports whether there was anything to
 // record.
 func (p *jobPlanner) beginIfDue(a *appPlan) bool {
-	r := topology.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow()}
+	r := state.RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow()}
 	switch {
 	case a.RestartAt > a.Job.Run.Index:
 		p.beginRun(a, r, topology.RunReplaced, "a restart was asked for")
@@ -169,9 +170,9 @@ func (p *jobPlanner) beginIfDue(a *appPlan) bool {
 }
 
 // beginRun records the start of a run, and ends the previous run if that is still active.
-func (p *jobPlanner) beginRun(a *appPlan, r topology.RunRecord, before topology.RunOutcome, why string) {
+func (p *jobPlanner) beginRun(a *appPlan, r state.RunRecord, before topology.RunOutcome, why string) {
 	if a.Job.Active() {
-		r.Outcome, r.Why = before, topology.Clip(why)
+		r.Outcome, r.Why = before, state.Clip(why)
 	}
 	r.Begin, r.Ver = true, a.Version
 	p.draft.runs = append(p.draft.runs, r)
@@ -201,7 +202,7 @@ func (a *appPlan) cronCheckedUntil(sched cron.Schedule, now time.Time) (from tim
 
 // beginScheduledRun begins a scheduled run if one is due, and reports whether it recorded anything. Each due time is recorded
 // before the run starts, and counts once. Setting the clock back by less than one interval repeats no run.
-func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
+func (p *jobPlanner) beginScheduledRun(a *appPlan, r state.RunRecord) bool {
 	if p.view.obs.Now.IsZero() {
 		return false
 	}

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func runStatus(r topology.Run) *topology.RunStatus {
+func runStatus(r state.Run) *topology.RunStatus {
 	if r.Outcome == "" {
 		return nil
 	}
@@ -143,7 +144,7 @@ func (v *meshView) finishedRunStatus(c *copyPlan) topology.CopyStatus {
 }
 
 // runSummary describes how a run ended, for the status.
-func runSummary(r topology.Run) string {
+func runSummary(r state.Run) string {
 	text := string(r.Outcome)
 	if r.Ended != 0 {
 		text += " at " + formatTime(timeFromUnix(r.Ended))

@@ -8,12 +8,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // ListRetainedData returns the data that hosts keep although no copy uses it, sorted by copy and then newest first.
-func ListRetainedData(s *topology.State, obs topology.Observations) []topology.KeptData {
+func ListRetainedData(s *state.State, obs state.Observations) []topology.KeptData {
 	return newMeshView(s, obs).listKeptData(func(topology.CopyKey) bool { return true })
 }
 
@@ -28,7 +29,7 @@ func (v *meshView) app(name string) *appPlan {
 func (v *meshView) listKeptData(match func(topology.CopyKey) bool) (list []topology.KeptData) {
 	for _, host := range v.hosts {
 		for _, k := range host.obs.Kept {
-			if !match(k.Copy) || !topology.IsValidRetainedDataID(k.ID) || intent.CheckName(k.Copy.App) != nil {
+			if !match(k.Copy) || !state.IsValidRetainedDataID(k.ID) || intent.CheckName(k.Copy.App) != nil {
 				continue
 			}
 			k.Host, k.Lineage, k.Relation = host.Name, topology.ParseLineage(string(k.Lineage)), ""
@@ -46,7 +47,7 @@ func (v *meshView) listKeptData(match func(topology.CopyKey) bool) (list []topol
 	}
 
 	slices.SortStableFunc(list, func(x, y topology.KeptData) int {
-		return cmp.Or(topology.CompareKeys(x.Copy, y.Copy), y.Written.Compare(x.Written))
+		return cmp.Or(state.CompareKeys(x.Copy, y.Copy), y.Written.Compare(x.Written))
 	})
 	return list
 }
@@ -77,7 +78,7 @@ func pickDataToRestore(candidates []topology.KeptData) topology.KeptData {
 
 // LeftoverDataWarnings returns a warning for each copy of a new app that starts empty although a host keeps earlier data under
 // the copy's name.
-func LeftoverDataWarnings(s *topology.State, obs topology.Observations, decls intent.Intents) (warnings []string) {
+func LeftoverDataWarnings(s *state.State, obs state.Observations, decls intent.Intents) (warnings []string) {
 	view := sync.OnceValue(func() *meshView { return newMeshView(s, obs) })
 	for _, spec := range decls.Apps {
 		if _, exists := s.AppEntry(spec.Name); exists || !spec.KeepsData() {
@@ -91,7 +92,7 @@ func LeftoverDataWarnings(s *topology.State, obs topology.Observations, decls in
 		}
 		for _, n := range slices.Sorted(maps.Keys(byCopy)) {
 			k := pickDataToRestore(byCopy[n])
-			undelete := topology.Remedy{
+			undelete := state.Remedy{
 				If: "you want that app back", Does: "replace all data of " + k.Copy.String() + " after the apply",
 				Command: k.RestoreCommand(), Harm: topology.HarmData,
 			}
@@ -105,7 +106,7 @@ func LeftoverDataWarnings(s *topology.State, obs topology.Observations, decls in
 // formatDataSizeAndAge formats the size of a leftover data directory, and its age if that is known.
 func formatDataSizeAndAge(data topology.KeptData, now time.Time) string {
 	if data.Written.IsZero() || now.IsZero() {
-		return topology.DataSize(data.Bytes)
+		return state.DataSize(data.Bytes)
 	}
-	return topology.DataSize(data.Bytes) + ", written " + topology.Ago(now.Sub(data.Written))
+	return state.DataSize(data.Bytes) + ", written " + state.Ago(now.Sub(data.Written))
 }

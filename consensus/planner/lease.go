@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // lease is the planner's view of a lease.
 type lease struct {
-	topology.Lease
+	state.Lease
 	exists  bool          // the state has a lease record, whether still valid or ended
 	live    bool          // the lease is valid, so only the host that holds it may run the copy
 	expired bool          // the lease expired without being released
@@ -249,9 +249,9 @@ func (p *leasePlanner) endLeases() {
 			// The singleton still exists, so keep the record. An expired lease may yet be renewed by its host. The next
 			// grant is a compare-and-swap on this record, so that it fails after such a renewal.
 		case l.expired:
-			p.draft.leaseEnds = append(p.draft.leaseEnds, topology.EndLease{App: l.App, Token: l.Token, Renewed: l.Renewed})
+			p.draft.leaseEnds = append(p.draft.leaseEnds, state.EndLease{App: l.App, Token: l.Token, Renewed: l.Renewed})
 		default:
-			p.draft.leaseEnds = append(p.draft.leaseEnds, topology.EndLease{App: l.App, Token: l.Token})
+			p.draft.leaseEnds = append(p.draft.leaseEnds, state.EndLease{App: l.App, Token: l.Token})
 		}
 	}
 }

@@ -3,6 +3,7 @@ package planner
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -15,7 +16,7 @@ func (a *appPlan) addLeaseToStatus(cs *topology.CopyStatus) {
 
 // failoverTimes returns the failover times of each singleton in the planned state, sorted by name. It uses the timers of
 // the current lease, or else those that the next lease would get.
-func failoverTimes(current, planned *topology.State, obs topology.Observations) []topology.Failover {
+func failoverTimes(current, planned *state.State, obs state.Observations) []topology.Failover {
 	var list []topology.Failover
 	for e := range planned.AppEntries() {
 		if !e.Spec.Singleton {
@@ -26,7 +27,7 @@ func failoverTimes(current, planned *topology.State, obs topology.Observations) 
 			t = l.Timers
 		}
 		list = append(list, topology.Failover{
-			App: e.Spec.Name, WindowMS: t.FailoverTime().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
+			App: e.Spec.Name, WindowMS: t.FailoverTime().Milliseconds(), LeaderMS: state.LeaderWindow.Milliseconds(),
 			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.MaxShutdownTime(), durationOr(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
 			WaitsForData: e.KeepsData() && !e.Spec.BeginsEmpty(),
 		})
@@ -39,12 +40,12 @@ func failoverTimes(current, planned *topology.State, obs topology.Observations) 
 
 // simulatedLeases returns the lease observations for a preview. Unneeded leases are released,
 // and the leases of lost hosts have expired.
-func simulatedLeases(s *topology.State, obs topology.Observations) map[string]topology.LeaseObs {
-	out := map[string]topology.LeaseObs{}
+func simulatedLeases(s *state.State, obs state.Observations) map[string]state.LeaseObs {
+	out := map[string]state.LeaseObs{}
 	for _, l := range s.Leases() {
-		o := topology.LeaseObs{Token: l.Token, Renewed: l.Renewed}
+		o := state.LeaseObs{Token: l.Token, Renewed: l.Renewed}
 		host := obs.Hosts[l.Host]
-		if topology.IsAddress(l.App) && isResponsive(host) {
+		if state.IsAddress(l.App) && isResponsive(host) {
 			out[l.App] = o // a preview assumes that a responsive host keeps its floating address
 			continue
 		}

@@ -3,12 +3,13 @@ package planner
 import (
 	"cmp"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // lineageOf returns the lineage of a copy's data. It prefers the latest report from the host that
 // stores the data, and falls back to the value saved in Raft.
-func (v *meshView) lineageOf(a *appPlan, home topology.Home) topology.Lineage {
+func (v *meshView) lineageOf(a *appPlan, home state.Home) topology.Lineage {
 	if dataHost := v.hostStoringData(&home); dataHost != nil {
 		for _, l := range dataHost.obs.Lineages {
 			if l.Copy == a.copyKey(home) && l.Data == home.Data.ID && l.Lineage != home.Lineage {
@@ -19,20 +20,20 @@ func (v *meshView) lineageOf(a *appPlan, home topology.Home) topology.Lineage {
 	return home.Lineage
 }
 
-func (a *appPlan) copyKey(h topology.Home) topology.CopyKey {
+func (a *appPlan) copyKey(h state.Home) topology.CopyKey {
 	return topology.CopyKey{App: a.Spec.Name, N: h.N}
 }
 
 // lineagesToCommit returns the lineages that hosts have reported, but that are not saved in
 // Raft yet.
-func (v *meshView) lineagesToCommit() (list []topology.CopyLineage) {
-	if v.state.FeatureLevel() < topology.LineageLevel {
+func (v *meshView) lineagesToCommit() (list []state.CopyLineage) {
+	if v.state.FeatureLevel() < state.LineageLevel {
 		return nil
 	}
 	for _, a := range v.apps {
 		for _, h := range a.Homes {
 			if l := v.lineageOf(a, h); l != h.Lineage && len(list) < maxOps {
-				list = append(list, topology.CopyLineage{Copy: a.copyKey(h), Data: h.Data.ID, Lineage: l})
+				list = append(list, state.CopyLineage{Copy: a.copyKey(h), Data: h.Data.ID, Lineage: l})
 			}
 		}
 	}
@@ -41,7 +42,7 @@ func (v *meshView) lineagesToCommit() (list []topology.CopyLineage) {
 
 // isMirrorOfCurrentData reports whether a mirror was taken from the copy's current data, rather than from data that has since
 // been replaced.
-func (v *meshView) isMirrorOfCurrentData(a *appPlan, home topology.Home, mirror topology.MirrorObs) bool {
+func (v *meshView) isMirrorOfCurrentData(a *appPlan, home state.Home, mirror state.MirrorObs) bool {
 	if now := v.lineageOf(a, home); now != "" && mirror.Lineage != "" {
 		return mirror.Lineage.Compare(now).IsLinearHistory()
 	}
@@ -58,7 +59,7 @@ func compareLineages(x, y topology.Lineage) int {
 // newestMirror returns the newest complete mirror of a copy on a live host. A mirror on the same host as the copy's data
 // counts only if that data is missing. Mirrors are compared by their lineages, and by timestamp only where
 // that gives no order.
-func (v *meshView) newestMirror(a *appPlan, home topology.Home) (holder topology.Holder, report topology.MirrorObs) {
+func (v *meshView) newestMirror(a *appPlan, home state.Home) (holder state.Holder, report state.MirrorObs) {
 	for _, x := range home.Holders {
 		o := v.mirrorReportFrom(x.Host, a, home)
 		if o.Taken == 0 || x.Host == home.Host && home.Checkpoint.Missing == "" || !v.byName[x.Host].obs.Alive {
@@ -73,14 +74,14 @@ func (v *meshView) newestMirror(a *appPlan, home topology.Home) (holder topology
 }
 
 // restoreSourceFromMirror returns a mirror as the source of a recovery.
-func (v *meshView) restoreSourceFromMirror(holder topology.Holder, report topology.MirrorObs) topology.Source {
-	return v.dropUnsupportedFields(topology.Source{Holder: holder, Taken: report.Taken, Lineage: topology.ParseLineage(string(report.Lineage))})
+func (v *meshView) restoreSourceFromMirror(holder state.Holder, report state.MirrorObs) state.Source {
+	return v.dropUnsupportedFields(state.Source{Holder: holder, Taken: report.Taken, Lineage: topology.ParseLineage(string(report.Lineage))})
 }
 
 // dropUnsupportedFields clears optional fields of a restore source that the mesh's current log format does not support.
 // Proposing them would force an upgrade of that format, which rules out a downgrade.
-func (v *meshView) dropUnsupportedFields(restoreSource topology.Source) topology.Source {
-	if v.state.FeatureLevel() < topology.LineageLevel && restoreSource.Kept == "" {
+func (v *meshView) dropUnsupportedFields(restoreSource state.Source) state.Source {
+	if v.state.FeatureLevel() < state.LineageLevel && restoreSource.Kept == "" {
 		restoreSource.Lineage, restoreSource.Bytes = "", 0
 	}
 	return restoreSource

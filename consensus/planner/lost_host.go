@@ -3,7 +3,7 @@ package planner
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -23,7 +23,7 @@ func (a *appPlan) isHostLost(h *hostPlan) bool { return !h.obs.Alive && a.timeUn
 // sure that a live host has had time to send one report.
 func (a *appPlan) timeUntilLost(h *hostPlan) time.Duration {
 	silence := h.obs.ReportAge
-	left := max(min(a.grace, topology.MissedReport)-silence, max(a.grace, h.maintenanceGrace)-max(silence, h.obs.DownFor))
+	left := max(min(a.grace, state.MissedReport)-silence, max(a.grace, h.maintenanceGrace)-max(silence, h.obs.DownFor))
 	switch {
 	case h.obs.Hung:
 		return max(left, hungGrace-max(silence, h.obs.DownFor))
@@ -40,7 +40,7 @@ func (v *meshView) unreachableHostReason(c *copyPlan) string {
 	switch {
 	case h.maintenanceGrace > 0 && !a.isHostLost(h):
 		return why + "; it is being rebooted or upgraded, and keeps its copies"
-	case h.obs.HasRecentReport() && h.obs.DownFor >= topology.MissedReport:
+	case h.obs.HasRecentReport() && h.obs.DownFor >= state.MissedReport:
 		return "gossip does not reach host " + h.Name + ", but it reports to the leader, and so is not lost"
 	case a.Spec.PerHost || a.Stopped:
 		return why

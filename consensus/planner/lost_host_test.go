@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/state"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )

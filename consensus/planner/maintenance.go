@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -15,14 +16,14 @@ const unsafeRebootTimeout = 30 * intent.Second
 
 // MaintenanceDecision is the result of Maintain.
 type MaintenanceDecision struct {
-	Set   *topology.SetMaintenance // the command to commit now, or nil
-	Host  string                   // the host that is being rebooted or upgraded, or is next
-	Waits string                   // the reason why the maintenance waits, as in "web/2 has not moved yet"
+	Set   *state.SetMaintenance // the command to commit now, or nil
+	Host  string                // the host that is being rebooted or upgraded, or is next
+	Waits string                // the reason why the maintenance waits, as in "web/2 has not moved yet"
 }
 
 // Maintain decides the next step of a rolling reboot or upgrade of hosts. It only advances the current host from one phase
 // to the next. The main planner reacts to each phase by moving copies.
-func Maintain(s *topology.State, obs topology.Observations) MaintenanceDecision {
+func Maintain(s *state.State, obs state.Observations) MaintenanceDecision {
 	m := s.Maintenance()
 	if !m.Active() {
 		return MaintenanceDecision{}
@@ -47,7 +48,7 @@ func MaintenanceSequence(hosts []string, leader string) []string {
 type maintenancePlanner struct {
 	view        *meshView
 	scheduler   *scheduler
-	maintenance topology.Maintenance
+	maintenance state.Maintenance
 	host        *hostPlan // nil if the host was removed from the mesh
 }
 
@@ -91,7 +92,7 @@ func (p *maintenancePlanner) isStepDone() bool {
 
 // bootID returns the id of the host's present boot, or "".
 func (p *maintenancePlanner) bootID() string {
-	if r := p.host.obs.Maintenance; r != nil && r.Boot != "" && len(r.Boot) <= topology.MaxID {
+	if r := p.host.obs.Maintenance; r != nil && r.Boot != "" && len(r.Boot) <= state.MaxID {
 		return r.Boot
 	}
 	return p.host.obs.Boot
@@ -177,7 +178,7 @@ func (p *maintenancePlanner) conflictingChange() string {
 	if why := p.view.activeTransferWaitReason(p.maintenance.Host); why != "" {
 		return why
 	}
-	if h := p.view.byName[topology.HostBeingConfigured(p.view.state)]; h != nil && h.reporting && !h.Worker {
+	if h := p.view.byName[state.HostBeingConfigured(p.view.state)]; h != nil && h.reporting && !h.Worker {
 		return "the agent of " + h.Name + " restarts for its host blocks"
 	}
 	for _, c := range p.view.copiesOn(p.host) {
@@ -357,12 +358,12 @@ func (p *maintenancePlanner) decideToAdvance(nextPhase topology.HostPhase) Maint
 	p.maintenance.Phase = nextPhase
 	return MaintenanceDecision{
 		Host: p.maintenance.Host,
-		Set:  &topology.SetMaintenance{ID: p.maintenance.ID, Expect: p.view.state.Revision(), Progress: p.maintenance.HostProgress},
+		Set:  &state.SetMaintenance{ID: p.maintenance.ID, Expect: p.view.state.Revision(), Progress: p.maintenance.HostProgress},
 	}
 }
 
 func (p *maintenancePlanner) decideToFail(why string) MaintenanceDecision {
 	d := p.decideToAdvance(p.maintenance.Phase)
-	d.Set.Outcome, d.Set.Why = topology.MaintenanceFailed, topology.Clip(why)
+	d.Set.Outcome, d.Set.Why = topology.MaintenanceFailed, state.Clip(why)
 	return d
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -106,7 +107,7 @@ func (v *meshView) nextAppsToStop(running []*appPlan) []string {
 }
 
 // addDependencies adds the apps that an app starts after or refers to, directly or through others.
-func (v *meshView) addDependencies(dependencies map[string]bool, a *topology.AppEntry) {
+func (v *meshView) addDependencies(dependencies map[string]bool, a *state.AppEntry) {
 	names := slices.Clone(a.Spec.After)
 	for _, ref := range a.Spec.References() {
 		names = append(names, ref.App)

@@ -4,14 +4,15 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // PlanMaintenance previews a reboot or an upgrade of hosts, based on the current state of the mesh. The error names the
 // hosts that do not answer, do not permit the operation, or are needed for the quorum.
-func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
+func PlanMaintenance(s *state.State, obs state.Observations, c state.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
 	plan := topology.MaintenancePlan{Hosts: []topology.HostPlan{}}
-	if _, res := s.Apply(s.Revision()+1, topology.Command{BeginMaintenance: &c}); res.Err != nil {
+	if _, res := s.Apply(s.Revision()+1, state.Command{BeginMaintenance: &c}); res.Err != nil {
 		return plan, res.Err
 	}
 
@@ -45,7 +46,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 	return plan, &topology.Rejected{Kind: topology.RejectConflict, Why: fmt.Sprintf("%s %s; nothing was changed", c.Step, strings.Join(reasons, "; "))}
 }
 
-func (v *meshView) maintenanceRefusal(h *hostPlan, c topology.BeginMaintenance) string {
+func (v *meshView) maintenanceRefusal(h *hostPlan, c state.BeginMaintenance) string {
 	if !h.reporting {
 		return "the host does not report to the leader; bring it back, or name only the other hosts"
 	}
@@ -53,8 +54,8 @@ func (v *meshView) maintenanceRefusal(h *hostPlan, c topology.BeginMaintenance) 
 	if why := r.Refusal(c.Step); why != "" {
 		return why
 	}
-	if _, fits := topology.PackageFor(c.Packages, r.Format, r.Arch); c.Step == topology.StepUpgrade && r.Format != "" && !fits {
-		return fmt.Sprintf("no package is the %s for %s; name that file too, or choose other hosts with --host", topology.Clip(r.Format), topology.Clip(r.Arch))
+	if _, fits := state.PackageFor(c.Packages, r.Format, r.Arch); c.Step == topology.StepUpgrade && r.Format != "" && !fits {
+		return fmt.Sprintf("no package is the %s for %s; name that file too, or choose other hosts with --host", state.Clip(r.Format), state.Clip(r.Arch))
 	}
 	return v.quorumRisk(h.Name)
 }
@@ -74,7 +75,7 @@ func (sc *scheduler) previewReboot(h *hostPlan) (moves, stops []topology.CopyKey
 }
 
 // DescribeMaintenance returns the status of the last maintenance.
-func DescribeMaintenance(s *topology.State, obs topology.Observations) topology.MaintenanceStatus {
+func DescribeMaintenance(s *state.State, obs state.Observations) topology.MaintenanceStatus {
 	m := s.Maintenance()
 	st := topology.MaintenanceStatus{
 		ID: m.ID, Step: m.Step, Version: m.Version, By: m.By, Done: append([]string{}, m.Done...),

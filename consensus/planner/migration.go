@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -35,7 +36,7 @@ func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 	if st.State != topology.AppDegraded || !a.isRollingBack() || !slices.ContainsFunc(a.copies, (*copyPlan).failedAtCurrentVersion) {
 		return
 	}
-	if _, kept := a.Versions[failed]; !kept || !a.MayRunDataMigration(topology.Placement{Version: failed}) {
+	if _, kept := a.Versions[failed]; !kept || !a.MayRunDataMigration(state.Placement{Version: failed}) {
 		return
 	}
 

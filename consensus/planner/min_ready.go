@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -105,7 +106,7 @@ func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 
 // WhyMinReadyBlocksStop returns why update.min_ready forbids stopping a copy, or "". It treats the copy as ready, because a host asks only
 // about its ready copies.
-func WhyMinReadyBlocksStop(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
+func WhyMinReadyBlocksStop(s *state.State, obs state.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if c := a.copyByNumber(key.N); a.Spec.Name == key.App && c != nil {

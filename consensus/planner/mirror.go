@@ -6,6 +6,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -39,15 +40,15 @@ func (p *mirrorPlanner) plan(a *appPlan) {
 			continue
 		}
 		hosts := p.desiredHolders(a, h, m)
-		if !slices.EqualFunc(hosts, h.Holders, func(host string, x topology.Holder) bool { return host == x.Host }) {
-			p.draft.mirrors = append(p.draft.mirrors, topology.Command{SetHolders: &topology.SetMirrorHosts{Copy: key, Data: h.Data.ID, Hosts: hosts}})
+		if !slices.EqualFunc(hosts, h.Holders, func(host string, x state.Holder) bool { return host == x.Host }) {
+			p.draft.mirrors = append(p.draft.mirrors, state.Command{SetHolders: &state.SetMirrorHosts{Copy: key, Data: h.Data.ID, Hosts: hosts}})
 		}
 	}
 }
 
 // desiredHolders returns the hosts that are to hold the mirrors of a copy. A host that is being replaced stays at the
 // end of the list until the others have complete mirrors.
-func (p *mirrorPlanner) desiredHolders(a *appPlan, home topology.Home, m intent.Mirror) []string {
+func (p *mirrorPlanner) desiredHolders(a *appPlan, home state.Home, m intent.Mirror) []string {
 	var preferred, outgoing []string
 	if a.group != nil {
 		preferred = slices.Clone(p.groupHolders(a.group))
@@ -77,19 +78,19 @@ func (p *mirrorPlanner) desiredHolders(a *appPlan, home topology.Home, m intent.
 	}
 
 	all := append(preferred, outgoing...)
-	return all[:min(len(all), topology.MaxHolders)]
+	return all[:min(len(all), state.MaxHolders)]
 }
 
 // preferredHolders returns the hosts that should mirror a copy: the current ones that can stay, plus new ones up to the
 // declared number. A host without free space is the last choice. It is still better than none, because it reports why the
 // mirror fails.
-func (p *mirrorPlanner) preferredHolders(a *appPlan, home topology.Home, m intent.Mirror) (preferred []string) {
+func (p *mirrorPlanner) preferredHolders(a *appPlan, home state.Home, m intent.Mirror) (preferred []string) {
 	var taken, full []string
 	for _, x := range home.Holders {
 		host := p.view.byName[x.Host]
 		switch taken = append(taken, x.Host); {
 		case x.Host == home.Host, !a.allowsMirrorOn(host), p.shouldReplaceHolder(a, host, m):
-		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(home), func(o topology.CopyDataLocation) bool {
+		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(home), func(o state.CopyDataLocation) bool {
 			return p.view.mirrorReportFrom(x.Host, p.view.app(o.App), o.Home).Full
 		}):
 			full = append(full, x.Host)
@@ -116,11 +117,11 @@ func (p *mirrorPlanner) preferredHolders(a *appPlan, home topology.Home, m inten
 
 // dataMirroredTogether returns the data that must be mirrored on the same hosts as the given data. That is the data of the whole
 // group, or just the given data if the app is in no group.
-func (a *appPlan) dataMirroredTogether(home topology.Home) []topology.CopyDataLocation {
+func (a *appPlan) dataMirroredTogether(home state.Home) []state.CopyDataLocation {
 	if a.group != nil {
 		return a.group.homes
 	}
-	return []topology.CopyDataLocation{{App: a.Spec.Name, Home: home}}
+	return []state.CopyDataLocation{{App: a.Spec.Name, Home: home}}
 }
 
 // groupMembers returns all apps in this app's group, or only this app if it is in no group.
@@ -137,7 +138,7 @@ func (p *mirrorPlanner) groupHolders(g *appGroup) []string {
 	if g.holders != nil {
 		return g.holders
 	}
-	since := func(h topology.CopyDataLocation) uint64 {
+	since := func(h state.CopyDataLocation) uint64 {
 		// Avoid using a copy with missing data as the reference. Its list of holders is no longer updated, so the whole
 		// group would keep reverting to that stale list.
 		if _, ok := g.member(h.App).Spec.Mirror(); !ok || h.Checkpoint.Missing != "" {
@@ -148,7 +149,7 @@ func (p *mirrorPlanner) groupHolders(g *appGroup) []string {
 		}
 		return h.Holders[0].ID
 	}
-	first := slices.MinFunc(g.homes, func(x, y topology.CopyDataLocation) int { return cmp.Compare(since(x), since(y)) })
+	first := slices.MinFunc(g.homes, func(x, y state.CopyDataLocation) int { return cmp.Compare(since(x), since(y)) })
 	a := g.member(first.App)
 	m, _ := a.Spec.Mirror()
 	g.holders = append([]string{}, p.preferredHolders(a, first.Home, m)...)
@@ -179,7 +180,7 @@ const mirrorReserve = 64 << 20
 // space. Enough space matters most, followed by having restic if backups need it. Next it prefers hosts that suit a
 // failover: those that may run the app, then those that already mirror apps deployed with it. Remaining ties go to a
 // different failure domain, and then to the most free space per mirror.
-func (p *mirrorPlanner) chooseHolder(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
+func (p *mirrorPlanner) chooseHolder(a *appPlan, home state.Home, taken []string) (best *hostPlan, fits bool) {
 	needsRestic := slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
 	for _, h := range a.dataMirroredTogether(home) {
@@ -242,11 +243,11 @@ func (h *hostPlan) mayHoldMirror() bool {
 	return h.reporting && h.Drain == topology.DrainNone && h.obs.Disk == "" && h.supportsMirrors()
 }
 
-func (h *hostPlan) supportsMirrors() bool { return h.supportsMeshLevel(topology.RetentionLevel) }
+func (h *hostPlan) supportsMirrors() bool { return h.supportsMeshLevel(state.RetentionLevel) }
 
 // supportsMeshLevel reports whether the host's agent supports the features of a level.
 func (h *hostPlan) supportsMeshLevel(level uint) bool {
-	return level+h.obs.LevelsBehind <= topology.Level
+	return level+h.obs.LevelsBehind <= state.Level
 }
 
 func (p *mirrorPlanner) countMirrors() {
@@ -272,10 +273,10 @@ func countIf(yes bool) int {
 }
 
 // mirrorReportFrom returns a host's last report on its mirror of a copy; zero if it has none.
-func (v *meshView) mirrorReportFrom(holder string, a *appPlan, home topology.Home) topology.MirrorObs {
+func (v *meshView) mirrorReportFrom(holder string, a *appPlan, home state.Home) state.MirrorObs {
 	held, ok := home.MirrorOnHost(holder)
 	if o := v.obs.Hosts[holder].Mirrors[topology.CopyKey{App: a.Spec.Name, N: home.N}]; ok && o.ID == held.ID {
 		return o
 	}
-	return topology.MirrorObs{}
+	return state.MirrorObs{}
 }

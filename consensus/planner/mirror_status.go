@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
@@ -26,7 +27,7 @@ const (
 
 // addMirrorStatus adds the state of a copy's mirror and backup to its data status. If either is overdue and the app is
 // otherwise healthy, it also adds a warning to the app's status.
-func (sb *statusBuilder) addMirrorStatus(a *appPlan, home topology.Home, d *topology.CopyData, st *topology.AppStatus) {
+func (sb *statusBuilder) addMirrorStatus(a *appPlan, home state.Home, d *topology.CopyData, st *topology.AppStatus) {
 	if m, ok := a.Spec.Mirror(); ok {
 		d.Mirror = sb.mirrorStatus(a, home, m)
 	}
@@ -48,7 +49,7 @@ func (sb *statusBuilder) addMirrorStatus(a *appPlan, home topology.Home, d *topo
 	st.Why = strings.TrimPrefix(st.Why, "; ")
 }
 
-func (sb *statusBuilder) mirrorStatus(a *appPlan, home topology.Home, m intent.Mirror) *topology.MirrorStatus {
+func (sb *statusBuilder) mirrorStatus(a *appPlan, home state.Home, m intent.Mirror) *topology.MirrorStatus {
 	st, now := &topology.MirrorStatus{}, sb.view.obs.Now
 	if holder, o := sb.view.newestMirror(a, home); o.Taken != 0 {
 		st.Taken, st.Host, st.Emptied = timeFromMillis(o.Taken), holder.Host, o.Emptied
@@ -99,7 +100,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, home topology.Home, m intent.M
 }
 
 // mirrorLateSince returns the time at which a host's mirror became overdue.
-func (sb *statusBuilder) mirrorLateSince(holder *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
+func (sb *statusBuilder) mirrorLateSince(holder *hostPlan, m intent.Mirror, o state.MirrorObs) time.Time {
 	switch {
 	case o.Taken != 0:
 		return timeFromMillis(o.Taken).Add(mirrorOverdueThreshold(m, o))
@@ -118,13 +119,13 @@ func earliest(a, b time.Time) time.Time {
 }
 
 // mirrorOverdueThreshold returns the age from which a mirror is late.
-func mirrorOverdueThreshold(m intent.Mirror, o topology.MirrorObs) time.Duration {
+func mirrorOverdueThreshold(m intent.Mirror, o state.MirrorObs) time.Duration {
 	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
 // noHolderAvailable reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
 // on a single-host mesh, not counting workers, if the mirror feeds backups. A local mirror is the expected setup there.
-func (sb *statusBuilder) noHolderAvailable(a *appPlan, home topology.Home) bool {
+func (sb *statusBuilder) noHolderAvailable(a *appPlan, home state.Home) bool {
 	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != home.Host && !host.Worker })
 	if a.takesBackupsFromMirror() && alone || !sb.view.obs.Settled {
 		return false
@@ -137,10 +138,10 @@ func (sb *statusBuilder) noHolderAvailable(a *appPlan, home topology.Home) bool 
 	return true
 }
 
-func (v *meshView) backupStatus(a *appPlan, home topology.Home, b intent.Backup) *topology.BackupStatus {
+func (v *meshView) backupStatus(a *appPlan, home state.Home, b intent.Backup) *topology.BackupStatus {
 	st := &topology.BackupStatus{Target: b.To, Pending: home.Requested != 0}
 	removed := a.copyByNumber(home.N) == nil && !a.Spec.PerHost && a.want > 0 && len(a.copies) >= a.want && a.Spec.DumpPort() == ""
-	var o topology.BackupObs
+	var o state.BackupObs
 	switch dataHost := v.hostStoringData(&home); {
 	case a.Spec.DumpPort() != "":
 		home, o = v.databaseDumpStatus(a)
@@ -180,12 +181,12 @@ func (v *meshView) backupStatus(a *appPlan, home topology.Home, b intent.Backup)
 
 // localBackupReport returns the status of the backups that a host makes directly from a copy's data, without a mirror. If the host
 // cannot make them, the result says why.
-func (h *hostPlan) localBackupReport(key topology.CopyKey) topology.BackupObs {
-	none := topology.BackupObs{Served: math.MaxUint64}
+func (h *hostPlan) localBackupReport(key topology.CopyKey) state.BackupObs {
+	none := state.BackupObs{Served: math.MaxUint64}
 	switch {
 	case h.Worker:
 		none.Why = "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"
-	case !h.supportsMeshLevel(topology.LineageLevel):
+	case !h.supportsMeshLevel(state.LineageLevel):
 		none.Why = "its home " + h.Name + " has an agent of an earlier release, which backs up only mirrors; upgrade it"
 	default:
 		return h.obs.Backups[key]
@@ -203,7 +204,7 @@ func timeFromMillis(ms int64) time.Time {
 
 // lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
 // over, or what a user can do. remedies is the end of that status that lists commands.
-func (sb *statusBuilder) lostDataHostHint(a *appPlan, home topology.Home) (hint, remedies string) {
+func (sb *statusBuilder) lostDataHostHint(a *appPlan, home state.Home) (hint, remedies string) {
 	if holder, newest := sb.view.newestMirror(a, home); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()
 		why := sb.view.failoverRefusal(a, home)
@@ -222,7 +223,7 @@ func (sb *statusBuilder) lostDataHostHint(a *appPlan, home topology.Home) (hint,
 
 // LastBackups returns the time of each copy's last backup in a backup target, as the hosts report it. For a host that
 // does not answer, its last report counts.
-func LastBackups(s *topology.State, obs topology.Observations, target string) map[topology.CopyKey]time.Time {
+func LastBackups(s *state.State, obs state.Observations, target string) map[topology.CopyKey]time.Time {
 	sb, last := &statusBuilder{view: newMeshView(s, obs)}, map[topology.CopyKey]time.Time{}
 	for _, a := range sb.view.apps {
 		b, _ := a.Spec.Backup()

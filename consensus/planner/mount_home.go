@@ -4,43 +4,44 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // A copy that can write to files below a mount has its home on the host of those files. The mesh never moves them. The home
-// is the host of the copy's placement, or topology.App.LastHosts while it has none.
+// is the host of the copy's placement, or state.App.LastHosts while it has none.
 
 // storageOf returns where the writes to a mount end up on a host. If that host has not said so, the other hosts decide, and
 // the files count as local unless they all agree.
-func (a *appPlan) storageOf(m intent.Mount, h *hostPlan) topology.Storage {
+func (a *appPlan) storageOf(m intent.Mount, h *hostPlan) state.Storage {
 	if p, known := h.storageReport(m.Host); known && !p.Missing {
 		return p.Storage
 	} else if known && m.Optional {
-		return topology.StorageNone
+		return state.StorageNone
 	}
 
-	var kinds []topology.Storage
+	var kinds []state.Storage
 	for _, other := range a.view.hosts {
 		if p, known := other.storageReport(m.Host); known && p.Readable && !p.Missing && !slices.Contains(kinds, p.Storage) {
 			kinds = append(kinds, p.Storage)
 		}
 	}
 	if len(kinds) != 1 {
-		return topology.StorageLocal
+		return state.StorageLocal
 	}
 	return kinds[0]
 }
 
 // storageReport returns a host's report on a path, if its agent reports HostPath.Storage.
-func (h *hostPlan) storageReport(path string) (topology.HostPath, bool) {
+func (h *hostPlan) storageReport(path string) (state.HostPath, bool) {
 	p, known := h.obs.Paths.Find(path)
-	return p, known && h.supportsMeshLevel(topology.WriterLevel)
+	return p, known && h.supportsMeshLevel(state.WriterLevel)
 }
 
 // writtenPaths returns the sorted paths of a host that a version mounts for writing, and that have the given storage. It
 // leaves out those that the app declares to be the same on all hosts.
-func (a *appPlan) writtenPaths(version intent.App, h *hostPlan, storage topology.Storage) (paths []string) {
+func (a *appPlan) writtenPaths(version intent.App, h *hostPlan, storage state.Storage) (paths []string) {
 	for _, m := range version.Mounts { // order does not matter
 		if !m.ReadOnly && !m.SameOnAllHosts && !a.isSameOnAllHosts(m.Host) && a.storageOf(m, h) == storage {
 			paths = append(paths, m.Host)
@@ -65,7 +66,7 @@ func (c *copyPlan) homePath() string {
 	if len(c.app.Versions[c.Version].Mounts) == 0 || c.app.Spec.PerHost {
 		return ""
 	}
-	if paths := c.app.writtenPaths(c.app.Versions[c.Version], c.host, topology.StorageLocal); len(paths) > 0 {
+	if paths := c.app.writtenPaths(c.app.Versions[c.Version], c.host, state.StorageLocal); len(paths) > 0 {
 		return paths[0]
 	}
 	return ""
@@ -124,9 +125,9 @@ func (r *placementRequest) bindToMounts(version intent.App, h *hostPlan) {
 	if len(version.Mounts) == 0 || r.app.Spec.PerHost {
 		return
 	}
-	isDropped := func(path string) bool { return !slices.Contains(topology.PathsOf(r.spec), path) }
-	r.networkPaths = slices.DeleteFunc(r.app.writtenPaths(version, h, topology.StorageNetwork), isDropped)
-	if local := slices.DeleteFunc(r.app.writtenPaths(version, h, topology.StorageLocal), isDropped); len(local) > 0 {
+	isDropped := func(path string) bool { return !slices.Contains(state.PathsOf(r.spec), path) }
+	r.networkPaths = slices.DeleteFunc(r.app.writtenPaths(version, h, state.StorageNetwork), isDropped)
+	if local := slices.DeleteFunc(r.app.writtenPaths(version, h, state.StorageLocal), isDropped); len(local) > 0 {
 		r.homePath = local[0]
 		if r.home == nil {
 			r.home = homeOn(h, r.key.N)
@@ -137,14 +138,14 @@ func (r *placementRequest) bindToMounts(version intent.App, h *hostPlan) {
 // unbind lets a copy leave its home, as a user has asked.
 func (r *placementRequest) unbind() { r.home, r.homePath = nil, "" }
 
-func homeOn(h *hostPlan, n int) *topology.Home {
-	return &topology.Home{N: n, Host: h.Name, HostID: h.ID}
+func homeOn(h *hostPlan, n int) *state.Home {
+	return &state.Home{N: n, Host: h.Name, HostID: h.ID}
 }
 
 // pathWithOtherFiles returns a path that the copy has used on a network file system, but that is local on a host, or "".
 func (r *placementRequest) pathWithOtherFiles(h *hostPlan) string {
 	for _, path := range r.networkPaths {
-		if p, known := h.storageReport(path); known && !p.Missing && p.Storage != topology.StorageNetwork {
+		if p, known := h.storageReport(path); known && !p.Missing && p.Storage != state.StorageNetwork {
 			return path
 		}
 	}
@@ -217,7 +218,7 @@ type FilesOutsideVolumes struct {
 }
 
 // FindFilesOutsideVolumes looks for the files that a copy and its group have written outside of volumes.
-func FindFilesOutsideVolumes(s *topology.State, obs topology.Observations, key topology.CopyKey) (found FilesOutsideVolumes) {
+func FindFilesOutsideVolumes(s *state.State, obs state.Observations, key topology.CopyKey) (found FilesOutsideVolumes) {
 	a := newMeshView(s, obs).app(key.App)
 	copies := slices.DeleteFunc(slices.Clone(a.copies), func(c *copyPlan) bool { return c.N != key.N })
 	if a.group != nil {
@@ -227,7 +228,7 @@ func FindFilesOutsideVolumes(s *topology.State, obs topology.Observations, key t
 	found.Any = a.LastHosts[key.N] != "" || a.group != nil && a.group.lastHost(a.view) != nil
 	for _, c := range copies {
 		found.Any = found.Any || c.hasFiles() || c.homePath() != ""
-		for _, path := range c.app.writtenPaths(c.app.Versions[c.Version], c.host, topology.StorageLocal) {
+		for _, path := range c.app.writtenPaths(c.app.Versions[c.Version], c.host, state.StorageLocal) {
 			if p, _ := c.host.obs.Paths.Find(path); !p.Empty || !c.host.reporting {
 				found.Mount = mountHomeReason(c.App, path, c.Host)
 			}

@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -115,7 +116,7 @@ func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version strin
 		return false
 	}
 	next := c.Placement
-	next.Leaving, next.Tried = topology.Clip(reason), excludedHosts
+	next.Leaving, next.Tried = state.Clip(reason), excludedHosts
 	p.draft.updatePlacement(a, c, next, "")
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -12,15 +13,15 @@ const returnSlack = time.Minute
 
 // departureFor returns the Departure of a copy's next placement. Only a copy that is ready gets one, so a copy that has
 // returned does not return again.
-func (v *meshView) departureFor(c *copyPlan, next topology.Placement) *topology.Departure {
+func (v *meshView) departureFor(c *copyPlan, next state.Placement) *state.Departure {
 	switch {
 	case c.Leaving == "" && next.Leaving != "" && c.ready && v.isMovedOnRequest(c):
-		return &topology.Departure{Host: c.Host}
+		return &state.Departure{Host: c.Host}
 	case c.Leaving == "" || c.Departure == nil || c.Departure.Host != c.Host:
 	case !c.host.obs.Alive || v.leavesItsDataBehind(c): // a return would put other data in the place of what the old host has
 		return nil
 	case next.Host != c.Host && next.Version == c.Version:
-		return &topology.Departure{Host: c.Host, Arrived: v.obs.Now.UnixMilli()}
+		return &state.Departure{Host: c.Host, Arrived: v.obs.Now.UnixMilli()}
 	case next.Leaving != "":
 		return c.Departure
 	}
@@ -33,7 +34,7 @@ func (v *meshView) departureFor(c *copyPlan, next topology.Placement) *topology.
 
 // isMovedOnRequest reports whether a copy leaves for a move or a drain, with all its data.
 func (v *meshView) isMovedOnRequest(c *copyPlan) bool {
-	if v.state.FeatureLevel() < topology.BatchLevel || c.app.IsJob() || c.host.drainsForReboot || c.returnsAfterReboot {
+	if v.state.FeatureLevel() < state.BatchLevel || c.app.IsJob() || c.host.drainsForReboot || c.returnsAfterReboot {
 		return false
 	}
 	_, hasTransfer := v.transferThatMoves(c)
@@ -42,7 +43,7 @@ func (v *meshView) isMovedOnRequest(c *copyPlan) bool {
 }
 
 // transferThatMoves returns the transfer of a copy's data, or of the data of its group.
-func (v *meshView) transferThatMoves(c *copyPlan) (topology.Transfer, bool) {
+func (v *meshView) transferThatMoves(c *copyPlan) (state.Transfer, bool) {
 	transfer, ok := v.state.Transfer(c.Key())
 	if g := c.app.group; !ok && g != nil && len(g.moves) > 0 {
 		return g.representativeTransfer().Transfer, true
@@ -86,8 +87,8 @@ func (p *movePlanner) returnFailedCopies(a *appPlan) {
 			continue
 		}
 
-		back := &topology.MoveCopy{App: c.App, N: c.N, Host: old.Name, Failed: topology.Clip(a.failureReason(c))}
-		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: back})
+		back := &state.MoveCopy{App: c.App, N: c.N, Host: old.Name, Failed: state.Clip(a.failureReason(c))}
+		p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: back})
 		a.markReturning(old.Name)
 		c.changed = true // keep the other planners off the copy
 	}

@@ -110,7 +110,7 @@ var seededBugs = []mutanttest.Bug{
 		Name: "the smoke check is left out", File: "consensus/planner/rollout.go",
 		Old: "if smoke && a.Rollout.Phase != topology.PhaseSmoke", New: "if false && smoke && a.Rollout.Phase != topology.PhaseSmoke",
 	},
-	{Name: "a failed smoke check passes", File: "consensus/planner/smoke.go", Old: "case c.obs.SmokeEnd == topology.SmokeFailed:", New: "case false:"},
+	{Name: "a failed smoke check passes", File: "consensus/planner/smoke.go", Old: "case c.obs.SmokeEnd == state.SmokeFailed:", New: "case false:"},
 	{
 		Name: "a smoke result of an earlier try counts", File: "consensus/planner/smoke.go",
 		Old: "if !c.reported || c.obs.Smoke != r.SmokeID {", New: "if !c.reported || c.obs.Smoke == 0 {",

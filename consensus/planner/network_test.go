@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/state"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"

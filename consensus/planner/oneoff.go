@@ -4,26 +4,27 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // PlaceOneOff chooses the copy whose environment a one-off command runs in, and its host. That is copy n or, if n is
 // nil, the first copy on a live host. If there is no such copy, it returns the reason.
-func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App, n *int) (o topology.OneOff, why string) {
-	var known []topology.OneOff
+func PlaceOneOff(s *state.State, obs state.Observations, app state.App, n *int) (o state.OneOff, why string) {
+	var known []state.OneOff
 	for _, p := range s.PlacementsOf(app.Spec.Name) {
 		if !p.Surge && p.Host != "" {
-			known = append(known, topology.OneOff{App: p.App, N: p.N, Host: p.Host})
+			known = append(known, state.OneOff{App: p.App, N: p.N, Host: p.Host})
 		}
 	}
 	for _, h := range app.Homes {
 		if app.KeepsData() {
-			known = append(known, topology.OneOff{App: app.Spec.Name, N: h.N, Host: h.Host})
+			known = append(known, state.OneOff{App: app.Spec.Name, N: h.N, Host: h.Host})
 		}
 	}
 
 	if n != nil {
-		if known = slices.DeleteFunc(known, func(o topology.OneOff) bool { return o.N != *n }); len(known) == 0 && *n != 0 {
+		if known = slices.DeleteFunc(known, func(o state.OneOff) bool { return o.N != *n }); len(known) == 0 && *n != 0 {
 			return o, fmt.Sprintf("it has no copy %d", *n)
 		}
 	}
@@ -36,11 +37,11 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 
 	for _, o := range known {
 		switch h := obs.Hosts[o.Host]; {
-		case topology.BlockedByWorkerPolicy(s, o.App, o.Host):
+		case state.BlockedByWorkerPolicy(s, o.App, o.Host):
 			why = fmt.Sprintf("host %s is refused by %s", o.Host, optInRule)
 		case !h.Alive:
 			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
-		case topology.RetentionLevel+h.LevelsBehind > topology.Level:
+		case state.RetentionLevel+h.LevelsBehind > state.Level:
 			why = fmt.Sprintf("host %s runs an earlier release; upgrade it", o.Host)
 		default:
 			return o, ""
@@ -51,7 +52,7 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 
 // chooseOneOffHost picks a host for an ad-hoc command ("ganglion run") when the app has no copies yet. It uses the host on
 // which the first copy would be placed.
-func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology.App) (o topology.OneOff, why string) {
+func chooseOneOffHost(s *state.State, obs state.Observations, app state.App) (o state.OneOff, why string) {
 	o.App = app.Spec.Name
 	for _, name := range app.Spec.Partners() {
 		partner, _ := s.App(name)

@@ -3,11 +3,12 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // mayStillRun reports whether the process of an orphan, a copy that is no longer assigned to the host, may still run.
-func (h *hostPlan) mayStillRun(orphan *topology.Orphan) bool {
+func (h *hostPlan) mayStillRun(orphan *state.Orphan) bool {
 	if !h.obs.Reported || h.obs.Slice < orphan.Index {
 		return true
 	}
@@ -26,19 +27,19 @@ func (v *meshView) findRecordedOrphans() {
 			if !slices.Contains(v.orphans[orphan.Key()], h) {
 				v.orphans[orphan.Key()] = append(v.orphans[orphan.Key()], h)
 			}
-		case len(v.goneOrphans) < topology.MaxSwept:
-			v.goneOrphans = append(v.goneOrphans, topology.Orphan{App: orphan.App, N: orphan.N, Host: orphan.Host, Index: orphan.Index})
+		case len(v.goneOrphans) < state.MaxSwept:
+			v.goneOrphans = append(v.goneOrphans, state.Orphan{App: orphan.App, N: orphan.N, Host: orphan.Host, Index: orphan.Index})
 		}
 	}
 }
 
 // reserveForOrphan reserves an orphan's ports and memory. Its CPU is not reserved.
-func (h *hostPlan) reserveForOrphan(orphan *topology.Orphan) {
+func (h *hostPlan) reserveForOrphan(orphan *state.Orphan) {
 	if len(orphan.Ports) == 0 && orphan.Memory == 0 {
 		return
 	}
 	if h.reservingOrphans == nil {
-		h.reservingOrphans = map[topology.CopyKey]*topology.Orphan{}
+		h.reservingOrphans = map[topology.CopyKey]*state.Orphan{}
 	}
 	h.reservingOrphans[orphan.Key()] = orphan
 	h.orphanMemory += orphan.Memory
@@ -48,7 +49,7 @@ func (h *hostPlan) reserveForOrphan(orphan *topology.Orphan) {
 // that is being placed, because a copy may reuse its own ports.
 func (h *hostPlan) orphanWithPort(port int, incoming topology.CopyKey) (owner topology.CopyKey, found bool) {
 	for key, orphan := range h.reservingOrphans { // the lowest key wins, so that map order does not matter
-		if key != incoming && slices.Contains(orphan.Ports, port) && (!found || topology.CompareKeys(key, owner) < 0) {
+		if key != incoming && slices.Contains(orphan.Ports, port) && (!found || state.CompareKeys(key, owner) < 0) {
 			owner, found = key, true
 		}
 	}

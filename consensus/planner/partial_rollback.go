@@ -3,17 +3,18 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // lastApply returns the entry of the last apply that changed the app's version.
-func (a *appPlan) lastApply() topology.Applied {
+func (a *appPlan) lastApply() state.Applied {
 	for _, h := range slices.Backward(a.History) {
 		if !h.Back {
 			return h
 		}
 	}
-	return topology.Applied{}
+	return state.Applied{}
 }
 
 // listAppsNotRolledBack warns of a partial rollback. If this app was rolled back, it lists in the status the apps that were
@@ -31,6 +32,6 @@ func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 		}
 	}
 	if len(st.Ahead) > 0 && a.Rollout.Failed != "" && st.State == topology.AppSteady {
-		st.Why += "; " + topology.DescribeAppsNotRolledBack(st.Ahead)
+		st.Why += "; " + state.DescribeAppsNotRolledBack(st.Ahead)
 	}
 }

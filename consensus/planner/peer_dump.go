@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -21,9 +22,9 @@ func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 
 // databaseDumpStatus returns the backup status of a clustered database, and the home of the copy that makes its
 // dumps. That role can pass from one copy to another, so the hosts of all copies are searched for the latest snapshot.
-func (v *meshView) databaseDumpStatus(a *appPlan) (sourceLocation topology.Home, report topology.BackupObs) {
+func (v *meshView) databaseDumpStatus(a *appPlan) (sourceLocation state.Home, report state.BackupObs) {
 	if selected, err := a.copiesSelectedForDump(); err != nil {
-		report = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
+		report = state.BackupObs{Served: math.MaxUint64, Why: err.Error()}
 	} else {
 		c := selected[0]
 		sourceLocation, _ = a.DataLocation(c.N)
@@ -48,29 +49,29 @@ func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
 
 // PlanDumpImport builds the task that loads a dump into a running clustered database. The task runs beside the copy that passes
 // the role check, normally the primary. If there are several such copies, the caller must choose one by naming its host.
-func PlanDumpImport(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
+func PlanDumpImport(s *state.State, obs state.Observations, app, host string, dump state.Load) (state.OneOff, error) {
 	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
 	if err != nil {
-		return topology.OneOff{}, fmt.Errorf("%w, and a dump is loaded into the running cluster (ganglion status %s)", err, app)
+		return state.OneOff{}, fmt.Errorf("%w, and a dump is loaded into the running cluster (ganglion status %s)", err, app)
 	}
 
 	c := selected[0]
 	if i := slices.IndexFunc(selected, func(c *copyPlan) bool { return c.Host == host }); i >= 0 {
 		c = selected[i]
 	} else if len(selected) > 1 {
-		return topology.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
+		return state.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
 	}
-	if !c.host.supportsMeshLevel(topology.RepairLevel) {
-		return topology.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
+	if !c.host.supportsMeshLevel(state.RepairLevel) {
+		return state.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
 	}
-	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
+	return state.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
 }
 
 // abortDumpLoadsOnDeadHosts aborts loads of database dumps that were running on hosts that are now down.
 func (p *proofPlanner) abortDumpLoadsOnDeadHosts() {
 	for _, a := range p.view.apps {
 		if o, runs := p.view.state.RunningDumpImport(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {
-			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
+			p.draft.mirrors = append(p.draft.mirrors, state.Command{EndOneOff: &state.EndOneOff{ID: o.ID, Host: o.Host}})
 		}
 	}
 }

@@ -3,6 +3,7 @@ package planner
 import (
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/state"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	. "github.com/ganglion-mesh/ganglion/internal/testkit/statetest"

@@ -5,37 +5,38 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Plan previews the effect of hypothetical changes, without modifying the state or the observations. It runs Decide until
 // nothing is left to do. It assumes that live hosts follow their assignments at once and that new copies are healthy.
-func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
+func Plan(s *state.State, obs state.Observations, w state.WhatIf) topology.Preview {
 	return SimulateChanges(s, obs, w).Preview
 }
 
 // SimulationResult is a preview together with the simulated state of the mesh at its end.
 type SimulationResult struct {
 	topology.Preview
-	State    *topology.State // the simulated final state; nil if Err or NoLeader is set
-	Obs      topology.Observations
+	State    *state.State // the simulated final state; nil if Err or NoLeader is set
+	Obs      state.Observations
 	NoLeader bool // the simulated loss of hosts leaves no quorum
 }
 
 // SimulateChanges is like Plan, but also returns the resulting state and observations.
-func SimulateChanges(s *topology.State, obs topology.Observations, w topology.WhatIf) SimulationResult {
+func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) SimulationResult {
 	preview := SimulationResult{Preview: topology.Preview{Changes: []intent.Change{}}}
 	if w.Put != nil {
 		w.Put = new(*w.Put)
 		w.Put.Intents = w.Put.WithSecretVersionsPinned(s)
-		if preview.Err = topology.CheckDependencies(s, *w.Put); preview.Err != nil {
+		if preview.Err = state.CheckDependencies(s, *w.Put); preview.Err != nil {
 			return preview
 		}
-		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
+		preview.Changes = append(preview.Changes, state.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
 		preview.Parted, preview.Warnings = VolumesDetachedByApply(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
-		preview.Warnings = append(preview.Warnings, topology.WorkerWarnings(s, obs, w.Put.Intents, preview.Changes)...)
+		preview.Warnings = append(preview.Warnings, state.WorkerWarnings(s, obs, w.Put.Intents, preview.Changes)...)
 		preview.Staged, preview.Ready = rulesNeedingStagedRollout(s, *w.Put), EstimateUpdateAvailability(s, obs, w)
 	}
 
@@ -70,7 +71,7 @@ func SimulateChanges(s *topology.State, obs topology.Observations, w topology.Wh
 }
 
 // noQuorumReason returns a message if the simulated loss of hosts leaves no quorum, and "" otherwise.
-func noQuorumReason(obs topology.Observations, w topology.WhatIf) string {
+func noQuorumReason(obs state.Observations, w state.WhatIf) string {
 	var lost []string
 	for _, name := range w.Voters {
 		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive {
@@ -87,9 +88,9 @@ func noQuorumReason(obs topology.Observations, w topology.WhatIf) string {
 
 // previewWithoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
 // singletons stop when their leases expire.
-func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Observations, w topology.WhatIf, why string) topology.Preview {
+func previewWithoutLeader(p topology.Preview, s *state.State, obs state.Observations, w state.WhatIf, why string) topology.Preview {
 	sim := newSimulation(s, obs)
-	if p.Err = sim.applyWhatIf(topology.WhatIf{Lose: w.Lose}); p.Err != nil {
+	if p.Err = sim.applyWhatIf(state.WhatIf{Lose: w.Lose}); p.Err != nil {
 		return p
 	}
 	sim.converged, sim.paced, sim.last.Held = true, true, why
@@ -104,7 +105,7 @@ func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Ob
 }
 
 // summarizeFinalState compares the final state of the simulation with the initial one.
-func (sim *simulation) summarizeFinalState(initial *topology.State) topology.Rest {
+func (sim *simulation) summarizeFinalState(initial *state.State) topology.Rest {
 	out := topology.Rest{
 		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...),
 		Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
@@ -189,7 +190,7 @@ func (sim *simulation) stuckOnDrainingHosts(missed map[topology.CopyKey]bool) (l
 }
 
 // copiesStoppedByDrain lists the copies that a drain stops because no other host takes them.
-func (sim *simulation) copiesStoppedByDrain(initial *topology.State) (stoppedCopies []topology.Down) {
+func (sim *simulation) copiesStoppedByDrain(initial *state.State) (stoppedCopies []topology.Down) {
 	for _, h := range sim.state.Hosts() {
 		if before, ok := initial.Host(h.Name); h.Drain == topology.DrainNone || !ok || before.Drain == topology.DrainDrained {
 			continue
@@ -233,7 +234,7 @@ func (sim *simulation) copiesLeftOnDeadHosts(missed map[topology.CopyKey]bool) (
 	return list
 }
 
-func (sim *simulation) downReason(app *topology.AppEntry, host string) string {
+func (sim *simulation) downReason(app *state.AppEntry, host string) string {
 	switch {
 	case app.Spec.PerHost:
 		return "it is the copy of host " + host
@@ -247,7 +248,7 @@ func (sim *simulation) downReason(app *topology.AppEntry, host string) string {
 }
 
 // capacity returns the free resources of every host.
-func (sim *simulation) capacity(initial *topology.State) []topology.Capacity {
+func (sim *simulation) capacity(initial *state.State) []topology.Capacity {
 	view := newMeshView(sim.state, sim.obs)
 	list := make([]topology.Capacity, 0, len(view.hosts))
 	for _, host := range view.hosts {
@@ -262,7 +263,7 @@ func (sim *simulation) capacity(initial *topology.State) []topology.Capacity {
 			}
 		}
 
-		if c.State == topology.CapacityUp {
+		if c.State == state.CapacityUp {
 			c.CPUFree = max(0, host.obs.CPU-host.cpu)
 			c.MemoryFree = host.freeMemory()
 			c.PortsFree = c.Ports
@@ -285,21 +286,21 @@ func (sim *simulation) capacity(initial *topology.State) []topology.Capacity {
 func (h *hostPlan) capacityState() string {
 	switch {
 	case !h.obs.Alive:
-		return topology.CapacityLost
+		return state.CapacityLost
 	case h.Drain != topology.DrainNone:
-		return topology.CapacityDrain
+		return state.CapacityDrain
 	case !h.reporting:
-		return topology.CapacitySilent
+		return state.CapacitySilent
 	default:
-		return topology.CapacityUp
+		return state.CapacityUp
 	}
 }
 
 // rulesNeedingStagedRollout returns the reflex rules that the PutIntents command would roll out in stages.
-func rulesNeedingStagedRollout(s *topology.State, c topology.PutIntents) (rules []string) {
+func rulesNeedingStagedRollout(s *state.State, c state.PutIntents) (rules []string) {
 	index := s.Revision() + 1
 	c.Expect = nil
-	next, _ := s.Apply(index, topology.Command{PutIntents: &c})
+	next, _ := s.Apply(index, state.Command{PutIntents: &c})
 	for _, st := range next.RuleRollouts() {
 		if st.Begun == index {
 			rules = append(rules, st.Rule)

@@ -3,13 +3,14 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // EstimateUpdateAvailability estimates, for each app in a previewed apply, how many copies will stay ready during its update. It reports only
 // two kinds of app: those that set update.min_ready, and stateful apps that already have an unavailable copy.
-func EstimateUpdateAvailability(s *topology.State, obs topology.Observations, w topology.WhatIf) (estimates []topology.ReadyLeft) {
+func EstimateUpdateAvailability(s *state.State, obs state.Observations, w state.WhatIf) (estimates []topology.ReadyLeft) {
 	apps := slices.DeleteFunc(slices.Clone(w.Put.Intents.Apps), func(a intent.App) bool {
 		return a.Update.MinReady == 0 && (!a.KeepsData() || a.Copies() < 2 && !a.PerHost)
 	})
@@ -17,7 +18,7 @@ func EstimateUpdateAvailability(s *topology.State, obs topology.Observations, w 
 		return nil
 	}
 	sim := newSimulation(s, obs)
-	if sim.applyWhatIf(topology.WhatIf{Put: w.Put, Lose: w.Lose}) != nil {
+	if sim.applyWhatIf(state.WhatIf{Put: w.Put, Lose: w.Lose}) != nil {
 		return nil
 	}
 	view := newMeshView(sim.state, sim.obs)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -14,9 +15,9 @@ const longAgo = 24 * time.Hour
 // simulation is a model of the mesh in which every step succeeds at once. It treats Decide as
 // a black box.
 type simulation struct {
-	decide  func(*topology.State, topology.Observations) Decision
-	state   *topology.State
-	obs     topology.Observations
+	decide  func(*state.State, state.Observations) Decision
+	state   *state.State
+	obs     state.Observations
 	index   uint64
 	applied map[string]uint64 // by host: index of the assignments that it has applied
 
@@ -29,7 +30,7 @@ type simulation struct {
 	converged bool
 }
 
-func newSimulation(s *topology.State, obs topology.Observations) *simulation {
+func newSimulation(s *state.State, obs state.Observations) *simulation {
 	sim := &simulation{
 		decide: decideAssumingJobsSucceed, state: s, obs: obs, index: s.Revision(),
 		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
@@ -42,7 +43,7 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 
 	sim.obs.Hosts = maps.Clone(obs.Hosts)
 	if sim.obs.Hosts == nil {
-		sim.obs.Hosts = map[string]topology.HostObs{}
+		sim.obs.Hosts = map[string]state.HostObs{}
 	}
 	for name, o := range sim.obs.Hosts {
 		if isResponsive(o) { // ignore a slightly late report
@@ -55,25 +56,25 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 }
 
 // isResponsive reports whether a host is alive and reports in time.
-func isResponsive(o topology.HostObs) bool {
-	return o.Alive && o.Reported && o.ReportAge < topology.MissedReport
+func isResponsive(o state.HostObs) bool {
+	return o.Alive && o.Reported && o.ReportAge < state.MissedReport
 }
 
 // applyWhatIf applies the hypothetical changes to the simulation.
-func (sim *simulation) applyWhatIf(w topology.WhatIf) *topology.Rejected {
+func (sim *simulation) applyWhatIf(w state.WhatIf) *topology.Rejected {
 	if w.Put != nil && !w.PutLast {
-		if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
+		if err := sim.apply(state.Command{PutIntents: w.Put}); err != nil {
 			return err
 		}
 	}
 	for _, host := range w.Drain {
-		if err := sim.apply(topology.Command{SetDrain: &topology.SetDrain{Host: host, Drain: topology.DrainDraining}}); err != nil {
+		if err := sim.apply(state.Command{SetDrain: &state.SetDrain{Host: host, Drain: topology.DrainDraining}}); err != nil {
 			return err
 		}
 	}
 	for _, host := range w.Lose {
 		if _, ok := sim.state.Host(host); !ok {
-			return topology.UnknownHost("lose", host)
+			return state.UnknownHost("lose", host)
 		}
 		o := sim.obs.Hosts[host]
 		o.Alive, o.Suspect, o.DownFor, o.ReportAge = false, false, longAgo, longAgo
@@ -89,7 +90,7 @@ func (sim *simulation) remove(hosts []string) *topology.Rejected {
 		if !ok {
 			continue // the host is listed twice, and was already removed
 		}
-		if err := sim.apply(topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID}}); err != nil {
+		if err := sim.apply(state.Command{RemoveHost: &state.RemoveHost{Name: name, ID: h.ID}}); err != nil {
 			return err
 		}
 		sim.removed[name] = true
@@ -97,11 +98,11 @@ func (sim *simulation) remove(hosts []string) *topology.Rejected {
 	return nil
 }
 
-func (sim *simulation) apply(c topology.Command) *topology.Rejected {
+func (sim *simulation) apply(c state.Command) *topology.Rejected {
 	sim.index++
 	next, result := sim.state.Apply(sim.index, c)
 	if sim.state = next; c.PutIntents != nil {
-		sim.obs = topology.AssumeSettingsApplied(next, sim.obs)
+		sim.obs = state.AssumeSettingsApplied(next, sim.obs)
 	}
 	return result.Err
 }
@@ -109,7 +110,7 @@ func (sim *simulation) apply(c topology.Command) *topology.Rejected {
 // simulate applies the hypothetical changes, and runs the planner until nothing is left to do. The first attempt updates
 // copies in batches, as a real rollout does. That gives accurate placements, because old copies hold their resources until
 // they are replaced. If this attempt hits the step limit, a second one updates all copies at once.
-func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, removed []string) (*simulation, *topology.Rejected) {
+func simulate(s *state.State, obs state.Observations, w state.WhatIf, removed []string) (*simulation, *topology.Rejected) {
 	var sim *simulation
 	for _, paced := range []bool{true, false} {
 		sim = newSimulation(s, obs)
@@ -124,7 +125,7 @@ func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, r
 			sim.state = sim.state.WithFullyParallelUpdates()
 		}
 		if sim.run(); sim.converged && w.Put != nil && w.PutLast {
-			if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
+			if err := sim.apply(state.Command{PutIntents: w.Put}); err != nil {
 				return sim, err
 			}
 			if sim.converged, sim.steps = false, 0; !paced {
@@ -176,8 +177,8 @@ func (sim *simulation) recordMoves(moves []topology.Move) {
 }
 
 // replacementsByOrigin maps the name of each replaced copy to the placement of the copy that replaced it.
-func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]topology.Placement {
-	out := map[topology.CopyKey]topology.Placement{}
+func (sim *simulation) replacementsByOrigin() map[topology.CopyKey]state.Placement {
+	out := map[topology.CopyKey]state.Placement{}
 	for now, first := range sim.origin { // order does not matter
 		if p, ok := sim.state.Placement(now); ok {
 			out[first] = p
@@ -220,11 +221,11 @@ func (sim *simulation) applyAssignments() {
 		sim.applied[e.Name] = index
 		o.Slice = index
 		old := o.Copies
-		o.Copies = map[topology.CopyKey]topology.CopyObs{}
+		o.Copies = map[topology.CopyKey]state.CopyObs{}
 		for p := range sim.state.EachPlacementOn(e.Name) {
 			report := simulatedCopyReport(p, old[p.Key()])
 			if app, ok := sim.state.App(p.App); ok && app.Rollout.RunsSmoke(p.N) {
-				report.Smoke, report.SmokeEnd = app.Rollout.SmokeID, topology.SmokePassed
+				report.Smoke, report.SmokeEnd = app.Rollout.SmokeID, state.SmokePassed
 			}
 			o.Copies[p.Key()] = report
 		}
@@ -233,23 +234,23 @@ func (sim *simulation) applyAssignments() {
 }
 
 // simulatedTransferReports returns simulated reports for the transfers to a host, as if all their data had been copied.
-func simulatedTransferReports(transfers []topology.AppTransfer, host string) map[uint64]topology.TransferObs {
-	out := map[uint64]topology.TransferObs{}
+func simulatedTransferReports(transfers []state.AppTransfer, host string) map[uint64]state.TransferObs {
+	out := map[uint64]state.TransferObs{}
 	for _, x := range transfers {
 		if x.To == host {
-			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final || x.RestoresSavedData()}
+			out[x.ID] = state.TransferObs{Synced: true, Done: x.Final || x.RestoresSavedData()}
 		}
 	}
 	return out
 }
 
 // simulatedCopyReport returns the simulated status of a copy, assuming that it starts or stops instantly when told to.
-func simulatedCopyReport(p *topology.Placement, before topology.CopyObs) topology.CopyObs {
+func simulatedCopyReport(p *state.Placement, before state.CopyObs) state.CopyObs {
 	if p.Stopped {
-		return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}
+		return state.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}
 	}
 	if before.Generation == p.Generation && before.Failed {
 		return before // a copy that is known to fail keeps failing
 	}
-	return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: intent.MaxSpan.Std()}
+	return state.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: intent.MaxSpan.Std()}
 }

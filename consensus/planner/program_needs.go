@@ -4,16 +4,16 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // lacksOf returns, by host, what the hosts lack to run a version of the app. If no host can run a version that has never
 // worked, it returns nil: the copy then starts somewhere, and its failure ends the rollout.
-func (a *appPlan) lacksOf(version string) map[string]topology.Lack {
+func (a *appPlan) lacksOf(version string) map[string]state.Lack {
 	if len(a.lacks) == 0 || a.Spec.PerHost {
 		return nil
 	}
-	lacks := a.lacks[topology.NeedsOf(a.Versions[version])]
+	lacks := a.lacks[state.NeedsOf(a.Versions[version])]
 	if version != a.Stable && !slices.Contains(slices.Collect(maps.Values(lacks)), "") {
 		return nil
 	}
@@ -34,13 +34,13 @@ func (r *placementRequest) needsAllow(h *hostPlan) bool {
 func (a *appPlan) describeLack(host string) string {
 	version := a.stableOrCurrentVersion()
 	if lack := a.lacksOf(version)[host]; lack != "" {
-		return topology.NeedsOf(a.Versions[version]).Describe(lack)
+		return state.NeedsOf(a.Versions[version]).Describe(lack)
 	}
 	return ""
 }
 
 // warnOfUnfitHolders returns a warning for each mirror of data on the lost hosts whose holder cannot run the app.
-func warnOfUnfitHolders(s *topology.State, obs topology.Observations, lost []string) (lines []string) {
+func warnOfUnfitHolders(s *state.State, obs state.Observations, lost []string) (lines []string) {
 	for _, a := range newMeshView(s, obs).apps {
 		for _, home := range a.Homes {
 			for _, holder := range home.Holders {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
@@ -25,7 +26,7 @@ type proofPlanner struct {
 	view  *meshView
 	draft *decisionBuilder
 
-	running []topology.OneOff // running proofs, including those that this decision begins
+	running []state.OneOff // running proofs, including those that this decision begins
 }
 
 func (p *proofPlanner) plan() {
@@ -33,7 +34,7 @@ func (p *proofPlanner) plan() {
 	p.running = p.view.state.RunningBackupVerifications()
 	for _, o := range p.running {
 		if host := p.view.byName[o.Host]; !host.obs.Alive { // end the proof, so that it becomes due again on another host
-			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
+			p.draft.mirrors = append(p.draft.mirrors, state.Command{EndOneOff: &state.EndOneOff{ID: o.ID, Host: o.Host}})
 		}
 	}
 
@@ -46,9 +47,9 @@ func (p *proofPlanner) plan() {
 	}
 }
 
-func (p *proofPlanner) startTestIfDue(a *appPlan, home topology.Home, b intent.Backup) {
+func (p *proofPlanner) startTestIfDue(a *appPlan, home state.Home, b intent.Backup) {
 	if !a.CopyHasOwnBackups(home) || len(p.draft.mirrors) >= maxOps ||
-		slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == home.N }) {
+		slices.ContainsFunc(p.running, func(o state.OneOff) bool { return o.App == a.Spec.Name && o.N == home.N }) {
 		return
 	}
 	if wait := nextProofTime(a.App, home.N, *b.Verify).Sub(p.view.obs.Now); wait > 0 {
@@ -61,16 +62,16 @@ func (p *proofPlanner) startTestIfDue(a *appPlan, home topology.Home, b intent.B
 
 	// A proof waits until its best host is free, because another host may lack the disk space.
 	host := p.view.chooseHostForProof(a, home)
-	if host == nil || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.Host == host.Name }) {
+	if host == nil || slices.ContainsFunc(p.running, func(o state.OneOff) bool { return o.Host == host.Name }) {
 		return
 	}
-	o := topology.OneOff{App: a.Spec.Name, N: home.N, Host: host.Name, Proof: true}
-	p.running, p.draft.mirrors = append(p.running, o), append(p.draft.mirrors, topology.Command{BeginOneOff: &o})
+	o := state.OneOff{App: a.Spec.Name, N: home.N, Host: host.Name, Proof: true}
+	p.running, p.draft.mirrors = append(p.running, o), append(p.draft.mirrors, state.Command{BeginOneOff: &o})
 }
 
 // nextProofTime returns when a copy's backup is next due for a proof. A new app is not proved at once, because
 // its first backup is still empty. Its first test runs at the next scheduled time.
-func nextProofTime(app topology.App, n int, v intent.Verify) time.Time {
+func nextProofTime(app state.App, n int, v intent.Verify) time.Time {
 	record := app.BackupVerification(n)
 	last := time.UnixMilli(record.Tried)
 	if record.Tried == 0 && len(app.History) > 0 {
@@ -89,7 +90,7 @@ func nextProofTime(app topology.App, n int, v intent.Verify) time.Time {
 
 // chooseHostForProof returns the host for the proof of a copy's backup, or nil. The host must be trusted with the
 // backup. It must also have the copy's data, or be a host to which the copy could be restored.
-func (v *meshView) chooseHostForProof(a *appPlan, home topology.Home) *hostPlan {
+func (v *meshView) chooseHostForProof(a *appPlan, home state.Home) *hostPlan {
 	dataHost := v.hostStoringData(&home)
 	size, _ := dataUsage(dataHost, a.copyKey(home), home.Checkpoint)
 	// No host counts all files of a large volume, but they cannot be more than the used inodes of their disk.
@@ -97,14 +98,14 @@ func (v *meshView) chooseHostForProof(a *appPlan, home topology.Home) *hostPlan 
 	if dataHost != nil {
 		wantedInodes += dataHost.obs.Inodes.Used
 	}
-	level := uint(topology.RepairLevel)
+	level := uint(state.RepairLevel)
 	if b, _ := a.Spec.Backup(); scratchcopy.TestsFiles(b.Verify) {
-		level = topology.BatchLevel
+		level = state.BatchLevel
 	}
 
 	rank := func(host *hostPlan) []int64 {
 		inodes := wantedInodes
-		if host.obs.Inodes != (topology.Inodes{}) {
+		if host.obs.Inodes != (state.Inodes{}) {
 			inodes = min(host.obs.Inodes.Free, wantedInodes)
 		}
 		// A proof starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
@@ -133,7 +134,7 @@ func noHostForProofError(key topology.CopyKey) error {
 
 // PlanRestoreTests builds the proofs with which a user verifies an app's backups. There is one for each backed-up copy, or
 // only one if a copy number is given.
-func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, copyNumber *int) (list []topology.OneOff, _ error) {
+func PlanRestoreTests(s *state.State, obs state.Observations, app string, copyNumber *int) (list []state.OneOff, _ error) {
 	view := newMeshView(s, obs)
 	a := view.app(app)
 	if a == nil {
@@ -151,7 +152,7 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 		if host == nil {
 			return nil, noHostForProofError(a.copyKey(h))
 		}
-		list = append(list, topology.OneOff{App: app, N: h.N, Host: host.Name, Proof: true})
+		list = append(list, state.OneOff{App: app, N: h.N, Host: host.Name, Proof: true})
 	}
 
 	if len(list) == 0 {
@@ -160,7 +161,7 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 	return list, nil
 }
 
-func (v *meshView) statusOfProof(a *appPlan, home topology.Home) topology.ProofStatus {
+func (v *meshView) statusOfProof(a *appPlan, home state.Home) topology.ProofStatus {
 	p := a.BackupVerification(home.N)
 	st := topology.ProofStatus{Number: p.ID, Why: p.Why}
 	if p.Passed.SkipsCommandOf(a.Spec) { // it was recorded below level 10, or before the command was declared
@@ -169,7 +170,7 @@ func (v *meshView) statusOfProof(a *appPlan, home topology.Home) topology.ProofS
 		st.Proved, st.Snapshot, st.RestoreMS = timeFromMillis(p.Proved), p.Passed.Snapshot, p.Passed.RestoreMS
 		st.FilesOnly, st.FilesTested = p.Passed.FilesOnly, p.Passed.FilesTested
 	}
-	if (topology.ProofResult{FilesOnly: p.Skipped}).SkipsCommandOf(a.Spec) {
+	if (state.ProofResult{FilesOnly: p.Skipped}).SkipsCommandOf(a.Spec) {
 		st.Skipped = p.Skipped
 	}
 	if p.Why != "" {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -58,7 +59,7 @@ func (a *appPlan) quorumRiskText(host string) string {
 
 // QuorumRiskWarningForMove returns a warning if a user's move would put so many copies on one host that its loss breaks the app's
 // quorum, or "".
-func QuorumRiskWarningForMove(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+func QuorumRiskWarningForMove(s *state.State, obs state.Observations, key topology.CopyKey, host string) string {
 	view := newMeshView(s, obs)
 	a, to := view.app(key.App), view.byName[host]
 	if a == nil || to == nil || a.copyByNumber(key.N) != nil && a.copyByNumber(key.N).host == to || !a.risksQuorumOn(key.N, to) {
@@ -108,7 +109,7 @@ func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
 
 // MemberWarnings warns when an apply would scale a clustered app (peers = true) up or down. The mesh only starts and stops
 // copies. The user must update the app's own member list.
-func MemberWarnings(s *topology.State, decls intent.Intents) (warnings []string) {
+func MemberWarnings(s *state.State, decls intent.Intents) (warnings []string) {
 	for _, spec := range decls.Apps {
 		app, _ := s.App(spec.Name)
 		oldCount, newCount := app.Spec.Copies(), spec.Copies()
@@ -128,7 +129,7 @@ func MemberWarnings(s *topology.State, decls intent.Intents) (warnings []string)
 // canSafelyDiscardVolumes reports whether a copy can safely restart elsewhere with empty volumes. That holds for a backup
 // client, which stores nothing itself and only dumps another app's database. It must not be in a group with apps that have
 // data, because they would lose theirs.
-func (a *appPlan) canSafelyDiscardVolumes(home topology.Home) bool {
+func (a *appPlan) canSafelyDiscardVolumes(home state.Home) bool {
 	return a.BacksUpAnotherAppsData(home) && (a.group == nil || len(a.group.homes) == 1)
 }
 
@@ -139,7 +140,7 @@ func (a *appPlan) hasReadyPeer(n int) bool {
 
 // restoreAffectsOtherCopies reports whether a restore of a copy's backup would replace more than the copy's own data. For
 // example, a clustered app replicates a restored dump to its other copies like any other write.
-func (a *appPlan) restoreAffectsOtherCopies(home topology.Home) bool {
+func (a *appPlan) restoreAffectsOtherCopies(home state.Home) bool {
 	b, _ := a.Spec.Backup()
 	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(home.N) || a.BacksUpAnotherAppsData(home))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -80,7 +81,7 @@ func (p *balancePlanner) plan() {
 	why := move.reason()
 	p.draft.out.Balance = fmt.Sprintf("%s moves off %s: %s", move.copy.Key(), move.copy.Host, why)
 	p.replacements.startReplacement(move.app, move.need, move.to,
-		topology.Relief{N: move.copy.N, From: move.copy.Host, Why: "moved to balance: " + why, Balance: true}, move.copy.failedHosts())
+		state.Relief{N: move.copy.N, From: move.copy.Host, Why: "moved to balance: " + why, Balance: true}, move.copy.failedHosts())
 }
 
 // currentMoveText describes the rebalancing move that is under way, or returns "".
@@ -118,7 +119,7 @@ func (p *balancePlanner) waitReason() string {
 
 // remainingBudget returns how many more rebalancing moves the rate limit allows now, and the time until it allows another.
 // It also marks past moves that have left the limit's time window for removal from the state.
-func (p *balancePlanner) remainingBudget(settings topology.Rebalance) (left int, next time.Duration) {
+func (p *balancePlanner) remainingBudget(settings state.Rebalance) (left int, next time.Duration) {
 	left, p.draft.expiredBalanceEntries = settings.Moves, nil
 	for _, index := range p.view.state.RebalanceMoveIndexes() {
 		if age := p.view.obs.Moved[index]; age >= settings.Window.Std() {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -36,7 +37,7 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 				step = p.advanceDataOnlyTransfer
 			}
 			if why := step(a, h, x); why != "" {
-				p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: key, ID: x.ID, Ended: topology.Clip(why)})
+				p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: key, ID: x.ID, Ended: state.Clip(why)})
 			}
 		case moves && a.IsJob():
 			p.moveJob(a, x)
@@ -50,16 +51,16 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 
 // moveJob moves a job's volumes to another host once its current run has ended. No process needs to move, so it removes the
 // job's placement and starts a plain data transfer.
-func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
-	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.FeatureLevel() >= topology.LineageLevel {
+func (p *recoveryPlanner) moveJob(a *appPlan, x state.Transfer) {
+	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.FeatureLevel() >= state.LineageLevel {
 		p.draft.removePlacement(a, c)
-		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{App: c.App, N: c.N, Host: x.To, Empty: x.Empty, Unplaced: !x.Empty}})
+		p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &state.MoveCopy{App: c.App, N: c.N, Host: x.To, Empty: x.Empty, Unplaced: !x.Empty}})
 	}
 }
 
 // dataBeforeFailedDumpLoad returns the data that a copy had before a dump was loaded, if the load has failed and a live
 // host still keeps that data. Otherwise the result is zero.
-func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, home topology.Home) topology.KeptData {
+func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, home state.Home) topology.KeptData {
 	if c := a.copyByNumber(home.N); home.Replaced == "" || home.Stayed != "" || c == nil || !c.reportCurrent || !c.obs.LoadFailed {
 		return topology.KeptData{}
 	}
@@ -69,17 +70,17 @@ func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, home topology.Home) topo
 
 // revertFailedDumpLoad restores a copy's previous data after the load of a database dump has failed. If this restore fails too, it
 // is not retried.
-func (p *recoveryPlanner) revertFailedDumpLoad(a *appPlan, home topology.Home) {
+func (p *recoveryPlanner) revertFailedDumpLoad(a *appPlan, home state.Home) {
 	k, why := p.view.dataBeforeFailedDumpLoad(a, home), a.copyByNumber(home.N).obs.Why
-	move := topology.MoveCopy{App: a.Spec.Name, N: home.N, Host: home.Host, Source: topology.Source{
-		Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage,
-		Undoes: topology.Clip("to a backup: " + why),
+	move := state.MoveCopy{App: a.Spec.Name, N: home.N, Host: home.Host, Source: state.Source{
+		Holder: state.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage,
+		Undoes: state.Clip("to a backup: " + why),
 	}}
-	p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
+	p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &move})
 }
 
 // failOverToMirror begins to recover a singleton from its mirror, once the host with its data has been lost for long enough.
-func (p *recoveryPlanner) failOverToMirror(a *appPlan, home topology.Home) {
+func (p *recoveryPlanner) failOverToMirror(a *appPlan, home state.Home) {
 	m, _ := a.Spec.Mirror()
 	if dataHost := p.view.hostStoringData(&home); !a.Spec.Singleton || a.Stopped || dataHost != nil && !p.draft.isDownPastMirrorTimeout(a, dataHost, m) {
 		return
@@ -99,15 +100,15 @@ func (p *recoveryPlanner) failOverToMirror(a *appPlan, home topology.Home) {
 		if a.group != nil {
 			a.group.targetHost = to
 		}
-		move := topology.MoveCopy{App: a.Spec.Name, N: home.N, Host: to.Name, Source: p.view.restoreSourceFromMirror(holder, newest)}
+		move := state.MoveCopy{App: a.Spec.Name, N: home.N, Host: to.Name, Source: p.view.restoreSourceFromMirror(holder, newest)}
 		move.Source.Auto = true
-		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
+		p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &move})
 	}
 }
 
 // holderYetToReport returns a mirror's host that is alive in gossip but has yet to report, or "". Such a host may have
 // the newest mirror.
-func (v *meshView) holderYetToReport(home topology.Home) string {
+func (v *meshView) holderYetToReport(home state.Home) string {
 	for _, x := range home.Holders {
 		if o := v.obs.Hosts[x.Host]; o.Alive && !o.Reported && o.ReportAge < mirrorSlack {
 			return x.Host
@@ -117,7 +118,7 @@ func (v *meshView) holderYetToReport(home topology.Home) string {
 }
 
 // failoverRefusal returns why on_loss must not fail over to the newest mirror of a copy or its group, or "".
-func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
+func (v *meshView) failoverRefusal(a *appPlan, h state.Home) string {
 	if c := a.copyByNumber(h.N); c != nil && c.mountHomeReason() != "" {
 		return c.mountHomeReason()
 	}
@@ -141,17 +142,17 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 // LeaseTimestampTolerance returns how stale the stored time of an app's last lease renewal may be. A failover uses that time to
 // estimate how far the mirror is behind. The tolerance is therefore a tenth of the maximum acceptable mirror age. It is 0
 // for an app without a mirror, which does not need the time.
-func LeaseTimestampTolerance(state *topology.State, app string) time.Duration {
-	if a, ok := state.AppEntry(app); ok {
+func LeaseTimestampTolerance(st *state.State, app string) time.Duration {
+	if a, ok := st.AppEntry(app); ok {
 		if m, ok := a.Spec.Mirror(); ok {
-			return cmp.Or(m.MaxAge.Std(), mirrorOverdueThreshold(m, topology.MirrorObs{})) / 10
+			return cmp.Or(m.MaxAge.Std(), mirrorOverdueThreshold(m, state.MirrorObs{})) / 10
 		}
 	}
 	return 0
 }
 
 // estimateLastWriteTime estimates the latest time at which a singleton could have written to its data before its host was lost.
-func (v *meshView) estimateLastWriteTime(a *appPlan, home topology.Home) time.Time {
+func (v *meshView) estimateLastWriteTime(a *appPlan, home state.Home) time.Time {
 	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {
 		return timeFromMillis(l.RenewedAt)
 	}
@@ -163,7 +164,7 @@ func (v *meshView) estimateLastWriteTime(a *appPlan, home topology.Home) time.Ti
 
 // advanceRecovery advances a recovery: the target gets the data, the copy stops where it was, and then it
 // starts on the target. It returns a reason if the recovery must be aborted.
-func (p *recoveryPlanner) advanceRecovery(a *appPlan, home topology.Home, transfer topology.Transfer) (abortReason string) {
+func (p *recoveryPlanner) advanceRecovery(a *appPlan, home state.Home, transfer state.Transfer) (abortReason string) {
 	target, c := p.view.byName[transfer.To], a.copyByNumber(home.N)
 	progress, dataHost, sourceHost := target.obs.Transfers[transfer.ID], p.view.hostStoringData(&home), p.view.byName[transfer.Source.Holder.Host]
 	switch {
@@ -191,7 +192,7 @@ func (p *recoveryPlanner) advanceRecovery(a *appPlan, home topology.Home, transf
 	switch {
 	case !progress.Done:
 	case c == nil, a.IsJob() && (lost || c.Stopped && c.isConfirmedStopped()):
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: home.N}, ID: transfer.ID, Arrived: true})
+		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: home.N}, ID: transfer.ID, Arrived: true})
 	case a.IsJob(): // wait until the job's current run has ended
 	case !lost && !c.Stopped:
 		if c.host.reporting {
@@ -218,7 +219,7 @@ func (a *appPlan) copyByNumber(n int) *copyPlan {
 }
 
 // placementRequestForRecovery returns a copy's requirements for the target of a recovery.
-func (a *appPlan) placementRequestForRecovery(home topology.Home) *placementRequest {
+func (a *appPlan) placementRequestForRecovery(home state.Home) *placementRequest {
 	if c := a.copyByNumber(home.N); c != nil {
 		return a.placementRequestForMove(c)
 	}
@@ -229,7 +230,7 @@ func (a *appPlan) placementRequestForRecovery(home topology.Home) *placementRequ
 
 // recoveryRefusal returns why a copy cannot be restored on the target host, or "". A restore in place skips the scheduling
 // checks: the host only has to be alive and support restores.
-func (a *appPlan) recoveryRefusal(home topology.Home, target *hostPlan) string {
+func (a *appPlan) recoveryRefusal(home state.Home, target *hostPlan) string {
 	c := a.copyByNumber(home.N)
 	switch {
 	case a.group != nil:
@@ -244,7 +245,7 @@ func (a *appPlan) recoveryRefusal(home topology.Home, target *hostPlan) string {
 
 // chooseRecoveryHost chooses the host on which to restore a copy. It tries the preferred host first, and returns nil if no host is
 // suitable.
-func (sc *scheduler) chooseRecoveryHost(a *appPlan, home topology.Home, preferred string) *hostPlan {
+func (sc *scheduler) chooseRecoveryHost(a *appPlan, home state.Home, preferred string) *hostPlan {
 	taken := sc.view.hostsOfOtherCopies(a, home)
 	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(home, to) == "" {
 		return to
@@ -258,7 +259,7 @@ func (sc *scheduler) chooseRecoveryHost(a *appPlan, home topology.Home, preferre
 }
 
 // hostsOfOtherCopies returns the hosts that have the data of the other copies of a per-host app.
-func (v *meshView) hostsOfOtherCopies(a *appPlan, home topology.Home) (hosts []string) {
+func (v *meshView) hostsOfOtherCopies(a *appPlan, home state.Home) (hosts []string) {
 	for _, other := range a.Homes {
 		if a.Spec.PerHost && other.N != home.N && !v.state.DataHostIsGone(other) {
 			hosts = append(hosts, other.Host)
@@ -270,7 +271,7 @@ func (v *meshView) hostsOfOtherCopies(a *appPlan, home topology.Home) (hosts []s
 // ResolveRecoveryRequest validates a user's request to restore a copy, and fills in the defaults. The default source is the newest mirror.
 // The preferred destination is the host that stores the source or, for a backup, the copy's previous host. If that host is
 // unsuitable, the scheduler picks another.
-func ResolveRecoveryRequest(s *topology.State, obs topology.Observations, request topology.MoveCopy) (topology.MoveCopy, error) {
+func ResolveRecoveryRequest(s *state.State, obs state.Observations, request state.MoveCopy) (state.MoveCopy, error) {
 	view := newMeshView(s, obs)
 	a := view.app(request.App)
 	if a == nil {
@@ -281,7 +282,7 @@ func ResolveRecoveryRequest(s *topology.State, obs topology.Observations, reques
 		return request, fmt.Errorf("it has no volume, or was never placed (ganglion status %s)", request.App)
 	}
 
-	if request.Source == (topology.Source{}) {
+	if request.Source == (state.Source{}) {
 		holder, newest := view.newestMirror(a, h)
 		if view.isDataAvailable(h) {
 			return request, fmt.Errorf("host %s answers and has newer data; leave --from-mirror out", h.Host)
@@ -319,7 +320,7 @@ func ResolveRecoveryRequest(s *topology.State, obs topology.Observations, reques
 }
 
 // noMirrorReason returns why a copy has no usable mirror.
-func noMirrorReason(v *meshView, home topology.Home) string {
+func noMirrorReason(v *meshView, home state.Home) string {
 	for _, x := range home.Holders {
 		if x.Host != home.Host && !v.byName[x.Host].reporting {
 			return "host " + x.Host + ", which holds its mirror, does not answer"

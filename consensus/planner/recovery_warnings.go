@@ -6,12 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // RecoveryWarnings lists the risks of a planned restore, such as newer data existing elsewhere. The request's source and
 // destination must already be filled in.
-func RecoveryWarnings(s *topology.State, obs topology.Observations, request topology.MoveCopy) (out []string) {
+func RecoveryWarnings(s *state.State, obs state.Observations, request state.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(request.App)
 	h, _ := a.DataLocation(request.N)
@@ -43,20 +44,20 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, request topo
 
 // startFromNewerDataRemedy builds the advice that follows a "newer data exists" warning. It tells the user which command
 // restores that data instead.
-func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
-	return topology.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
+func startFromNewerDataRemedy(command string, taken time.Time) state.Remedy {
+	return state.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
 }
 
 // mayStillWriteOnOldHost reports whether a copy or its group may still be writing to the old data, on a host that the mesh
 // cannot reach.
-func (v *meshView) mayStillWriteOnOldHost(a *appPlan, home topology.Home) bool {
+func (v *meshView) mayStillWriteOnOldHost(a *appPlan, home state.Home) bool {
 	gone, _ := v.state.Revoked(home.HostID)
 	dataHost := v.hostStoringData(&home)
 	return (dataHost != nil && !dataHost.reporting || len(gone.Unproved) > 0) &&
 		slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
-func (v *meshView) mirrorWarnings(a *appPlan, home topology.Home, mirror topology.MirrorObs) (out []string) {
+func (v *meshView) mirrorWarnings(a *appPlan, home state.Home, mirror state.MirrorObs) (out []string) {
 	if home.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, home, mirror) {
 		out = append(out, "the mirror has data that "+a.copyKey(home).String()+" has since replaced")
 	}
@@ -73,7 +74,7 @@ func (v *meshView) mirrorWarnings(a *appPlan, home topology.Home, mirror topolog
 
 // ClusteredAppRestoreWarnings returns a warning if one copy of a clustered app is to be restored to older data while its other copies are
 // ready.
-func ClusteredAppRestoreWarnings(s *topology.State, obs topology.Observations, key topology.CopyKey, restoreSource topology.Source) []string {
+func ClusteredAppRestoreWarnings(s *state.State, obs state.Observations, key topology.CopyKey, restoreSource state.Source) []string {
 	a := newMeshView(s, obs).app(key.App)
 	if !a.hasReadyPeer(key.N) {
 		return nil
@@ -81,13 +82,13 @@ func ClusteredAppRestoreWarnings(s *topology.State, obs topology.Observations, k
 	if restoreSource.Dump != "" {
 		return []string{fmt.Sprintf("the peers of %s are ready, and may replicate the load of its dump; the whole cluster then lacks the later writes", key)}
 	}
-	restoreAll := topology.Remedy{Does: "take the whole cluster back to its backup", Command: "ganglion backup restore " + key.App, Harm: topology.HarmWrites}
+	restoreAll := state.Remedy{Does: "take the whole cluster back to its backup", Command: "ganglion backup restore " + key.App, Harm: topology.HarmWrites}
 	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
 }
 
 // WarningsForComposeSiblings is used when a Compose service is restored from its mirror. It warns about other services of the project
 // that lost their data on the same host and also have mirrors. The user probably wants to restore them together.
-func WarningsForComposeSiblings(s *topology.State, obs topology.Observations, recovery topology.MoveCopy) (out []string) {
+func WarningsForComposeSiblings(s *state.State, obs state.Observations, recovery state.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(recovery.App)
 	home, _ := a.DataLocation(recovery.N)

@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -46,10 +47,10 @@ func (p *replacementPlanner) plan(a *appPlan) {
 }
 
 // unfitHostOf returns the record of a replacement that has failed. It has the cause if a user waits for that move.
-func (p *replacementPlanner) unfitHostOf(c, old *copyPlan) topology.UnfitHost {
-	unfit := topology.UnfitHost{App: c.App, Host: c.Host}
+func (p *replacementPlanner) unfitHostOf(c, old *copyPlan) state.UnfitHost {
+	unfit := state.UnfitHost{App: c.App, Host: c.Host}
 	if p.view.isMovedOnRequest(old) {
-		unfit.Why = topology.Clip(c.app.failureReason(c))
+		unfit.Why = state.Clip(c.app.failureReason(c))
 	}
 	return unfit
 }
@@ -154,9 +155,9 @@ func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 
 // startReplacement places a replacement copy on the target host. The new copy remembers hostsToAvoid, so that it is not moved to those
 // hosts for a while.
-func (p *replacementPlanner) startReplacement(a *appPlan, n *placementRequest, target *hostPlan, replaces topology.Relief, hostsToAvoid []string) {
+func (p *replacementPlanner) startReplacement(a *appPlan, n *placementRequest, target *hostPlan, replaces state.Relief, hostsToAvoid []string) {
 	next := n.buildPlacement(target, a.Version)
-	replaces.Why = topology.Clip(replaces.Why)
+	replaces.Why = state.Clip(replaces.Why)
 	next.Surge, next.Relief, next.Tried = true, &replaces, hostsToAvoid
 	p.draft.addPlacement(a, next)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -41,7 +42,7 @@ type rolloutPlanner struct {
 func (p *rolloutPlanner) setPhase(a *appPlan, next topology.Phase) {
 	r := a.Rollout
 	r.Phase, r.SmokeN, r.SmokeID, r.Waits = next, 0, 0, 0
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r})
 }
 
 // begin sets the first phase of a rollout that tests a new version. Other changes, such as restarts, have no phases.
@@ -61,7 +62,7 @@ func (p *rolloutPlanner) begin(a *appPlan) {
 	if r.From == "" {
 		r.From = a.Stable
 	}
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r})
 }
 
 // canaryCount returns how many copies have to prove a version healthy before the others get it.
@@ -107,7 +108,7 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 	if !failing && !unseen && a.Rollout.Reason != "" && a.Rollout.Phase != topology.PhaseSmoke && a.Rollout.Waits == 0 {
 		r := a.Rollout
 		r.Reason = ""
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r}) // the failed copy has recovered, so clear the error and let the rollout continue
+		p.draft.setRollout(a, state.SetRollout{Rollout: r}) // the failed copy has recovered, so clear the error and let the rollout continue
 	}
 }
 
@@ -124,7 +125,7 @@ func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 		return
 	}
 	r.Outcome, r.Reason, a.halted = "", "", false
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r})
 }
 
 // failureReason returns why a copy counts as failed.
@@ -145,7 +146,7 @@ func (a *appPlan) failureReason(c *copyPlan) string {
 			why = c.obs.Why + "; " + why
 		}
 	}
-	return topology.FormatCopyProblem(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
+	return state.FormatCopyProblem(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
 }
 
 // deadlineSettingName returns the name of the setting with which a user raises the app's update deadline.
@@ -162,7 +163,7 @@ func (v *meshView) refusedRollbackText(a *appPlan) string {
 		return ""
 	}
 	if why := v.rollbackRefusal(a); why != "" {
-		return topology.Clip("; cannot " + why)
+		return state.Clip("; cannot " + why)
 	}
 	if c := a.copyWithChangedData(); c != nil {
 		return c.changedDataText()
@@ -175,27 +176,27 @@ func (v *meshView) refusedRollbackText(a *appPlan) string {
 func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 	r := a.Rollout
 	if r.Reason == "" {
-		r.Reason = topology.Clip(reason)
+		r.Reason = state.Clip(reason)
 	}
 
 	onFailure := a.Spec.Update.OnFailure
 	if refused := p.view.refusedRollbackText(a); refused != "" {
-		onFailure, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+refused
+		onFailure, r.Reason = intent.OnFailureHold, state.Clip(r.Reason)+refused
 	}
 
 	switch {
 	case onFailure == intent.OnFailureForward:
 		if r != a.Rollout {
-			p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+			p.draft.setRollout(a, state.SetRollout{Rollout: r})
 		}
 		return
 	case a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold:
-		r.Reason = topology.Clip(r.Reason) + filesLeftByRollbackText(a.App)
+		r.Reason = state.Clip(r.Reason) + filesLeftByRollbackText(a.App)
 		r.Guarded = a.watchesData && a.guardsData() && slices.ContainsFunc(a.copies, (*copyPlan).runsAnotherProgram)
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Revert: true})
+		p.draft.setRollout(a, state.SetRollout{Rollout: r, Revert: true})
 	default:
 		r.Outcome, r.Waits = topology.OutcomeHeld, 0
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+		p.draft.setRollout(a, state.SetRollout{Rollout: r})
 	}
 	a.halted = true
 }
@@ -260,7 +261,7 @@ func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 func (p *rolloutPlanner) switchBlueGreenSets(a *appPlan) {
 	r := a.Rollout
 	r.Phase, r.SmokeN, r.SmokeID, r.Waits = topology.PhaseRemoving, 0, 0, 0
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r, Flip: true})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r, Flip: true})
 	a.halted = true // change no copies until the blue-green switch is committed
 }
 
@@ -277,7 +278,7 @@ func (p *rolloutPlanner) end(a *appPlan) {
 	if r.Outcome = topology.OutcomeDone; r.Failed != "" {
 		r.Outcome = topology.OutcomeRolledBack
 	}
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r})
 }
 
 // canariesHealthy reports whether enough canaries have the version and are healthy.

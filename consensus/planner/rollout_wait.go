@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -15,7 +16,7 @@ const neverFitsTimeout = 10 * time.Second
 // log, so every voter can time it and a change of leader does not restart it. The wait begins only after the app's
 // removed copies have stopped, because they occupy their resources for up to stop.grace.
 func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
-	isForApp := func(r topology.SetRollout) bool { return r.App == a.Spec.Name }
+	isForApp := func(r state.SetRollout) bool { return r.App == a.Spec.Name }
 	if !a.isTestingNewVersion() || slices.ContainsFunc(p.draft.rollouts, isForApp) {
 		return
 	}
@@ -30,10 +31,10 @@ func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
 	case a.capacityWaitReason == "" || p.view.countOrphans(a) > 0 || slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.changed }):
 		if r.Waits != 0 {
 			r.Waits = 0
-			p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+			p.draft.setRollout(a, state.SetRollout{Rollout: r})
 		}
 	case r.Waits == 0:
-		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Wait: true})
+		p.draft.setRollout(a, state.SetRollout{Rollout: r, Wait: true})
 	case waited < timeout:
 		p.draft.wakeAfter(timeout - waited)
 	case len(a.hostsLostDuringRollout) > 1:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -36,7 +37,7 @@ type stagePlanner struct {
 // plan advances or reverts the rollout of each new self-healing rule by at most one step.
 func (p *stagePlanner) plan() {
 	for _, st := range p.view.state.RuleRollouts() {
-		if st.Reach == topology.ReachTaken {
+		if st.Reach == state.ReachTaken {
 			continue
 		}
 		next, why := p.nextStage(&st)
@@ -57,14 +58,14 @@ type RuleRolloutWait struct {
 }
 
 // nextStage returns the next step in the staged rollout of a self-healing rule, or the reason to wait.
-func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
+func (p *stagePlanner) nextStage(st *state.Stage) (*state.AdvanceRuleRollout, string) {
 	if why := p.revertReason(st); why != "" {
-		return &topology.AdvanceRuleRollout{Reach: topology.ReachTaken, First: st.First, Why: why}, ""
+		return &state.AdvanceRuleRollout{Reach: state.ReachTaken, First: st.First, Why: why}, ""
 	}
 
 	bake := p.view.state.RuleRolloutPolicy().StepDuration()
 	if bake == 0 {
-		return &topology.AdvanceRuleRollout{Reach: topology.ReachDone}, ""
+		return &state.AdvanceRuleRollout{Reach: state.ReachDone}, ""
 	}
 	if next := p.removeLostHostsFromStage(st); next != nil {
 		return next, ""
@@ -75,7 +76,7 @@ func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.AdvanceRuleRollo
 	case p.isBlockedByFreeze(st):
 		return nil, "waits until the freeze is thawed"
 	}
-	if st.Reach == topology.ReachNone {
+	if st.Reach == state.ReachNone {
 		return p.startOnCanaryHost(st)
 	}
 
@@ -85,37 +86,37 @@ func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.AdvanceRuleRollo
 		return nil, fmt.Sprintf("goes on after %s of calm", bake)
 	}
 	switch st.Reach {
-	case topology.ReachHost:
+	case state.ReachHost:
 		if next := p.expandBeyondCanaryHost(st); next != nil {
 			return next, ""
 		}
-		return &topology.AdvanceRuleRollout{Reach: topology.ReachAll, First: st.First}, ""
-	case topology.ReachPart:
-		return &topology.AdvanceRuleRollout{Reach: topology.ReachAll, First: st.First}, ""
+		return &state.AdvanceRuleRollout{Reach: state.ReachAll, First: st.First}, ""
+	case state.ReachPart:
+		return &state.AdvanceRuleRollout{Reach: state.ReachAll, First: st.First}, ""
 	}
-	return &topology.AdvanceRuleRollout{Reach: topology.ReachDone}, ""
+	return &state.AdvanceRuleRollout{Reach: state.ReachDone}, ""
 }
 
 // isBlockedByFreeze reports whether an operator has suspended automatic actions for the mesh or for the rule's app. The rule's
 // rollout must then wait, because a rule that cannot act is not being tested.
-func (p *stagePlanner) isBlockedByFreeze(st *topology.Stage) bool {
+func (p *stagePlanner) isBlockedByFreeze(st *state.Stage) bool {
 	app, _, belongsToApp := strings.Cut(st.Rule, "/")
 	return p.view.obs.Freeze.All || belongsToApp && p.view.obs.Freeze.Covers(app)
 }
 
 // revertReason returns why a self-healing rule that is being rolled out must be reverted, or "".
-func (p *stagePlanner) revertReason(st *topology.Stage) string {
+func (p *stagePlanner) revertReason(st *state.Stage) string {
 	for _, h := range p.view.hosts {
 		if !st.NewRuleEnabledOn(h.Name) {
 			continue
 		}
 		for _, o := range h.obs.Stages {
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != "" {
-				return topology.Clip("host " + h.Name + ": " + o.Trouble)
+				return state.Clip("host " + h.Name + ": " + o.Trouble)
 			}
 			// Revert the rule if a host went silent while running the rule's repair action. Gossip may be slow to see the
 			// host return, so its reports to the leader must be missing too.
-			silent := h.isUnhealthy() && !h.obs.Left && h.obs.ReportAge >= topology.MissedReport
+			silent := h.isUnhealthy() && !h.obs.Left && h.obs.ReportAge >= state.MissedReport
 			if o.Rule == st.Rule && o.Begun == st.Begun && o.Repairing && silent {
 				return "host " + h.Name + " has gone silent, right after the reflex repaired it"
 			}
@@ -124,7 +125,7 @@ func (p *stagePlanner) revertReason(st *topology.Stage) string {
 
 	for _, a := range st.Acts {
 		h, ok := p.view.byName[a.Host]
-		if ok && h.isUnhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < failureAttributionWindow+topology.MissedReport {
+		if ok && h.isUnhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < failureAttributionWindow+state.MissedReport {
 			return "host " + a.Host + " is not well any more, right after the reflex acted there"
 		}
 	}
@@ -133,7 +134,7 @@ func (p *stagePlanner) revertReason(st *topology.Stage) string {
 
 // startOnCanaryHost chooses the first host to try a new reflex rule. It prefers a host that has something the rule applies to, is
 // not draining and is not the leader.
-func (p *stagePlanner) startOnCanaryHost(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
+func (p *stagePlanner) startOnCanaryHost(st *state.Stage) (*state.AdvanceRuleRollout, string) {
 	list := p.healthyHostsByPreference(st)
 	if len(list) == 0 {
 		return nil, "waits for a healthy host"
@@ -144,11 +145,11 @@ func (p *stagePlanner) startOnCanaryHost(st *topology.Stage) (*topology.AdvanceR
 		return nil, "waits until the hosts have received the reflex"
 	}
 	first := list[0].Name
-	return &topology.AdvanceRuleRollout{Reach: topology.ReachHost, Hosts: []string{first}, First: first}, ""
+	return &state.AdvanceRuleRollout{Reach: state.ReachHost, Hosts: []string{first}, First: first}, ""
 }
 
 // healthyHostsByPreference returns the healthy hosts, in order of preference.
-func (p *stagePlanner) healthyHostsByPreference(st *topology.Stage) (list []*hostPlan) {
+func (p *stagePlanner) healthyHostsByPreference(st *state.Stage) (list []*hostPlan) {
 	for _, h := range p.view.hosts {
 		if h.reporting && !h.obs.Suspect {
 			list = append(list, h)
@@ -165,24 +166,24 @@ func (p *stagePlanner) healthyHostsByPreference(st *topology.Stage) (list []*hos
 }
 
 // stageReport returns the host's report on a self-healing rule that is being rolled out, if there is one.
-func (h *hostPlan) stageReport(rollout *topology.Stage) (topology.StageObs, bool) {
-	i := slices.IndexFunc(h.obs.Stages, func(o topology.StageObs) bool { return o.Rule == rollout.Rule && o.Begun == rollout.Begun })
+func (h *hostPlan) stageReport(rollout *state.Stage) (state.StageObs, bool) {
+	i := slices.IndexFunc(h.obs.Stages, func(o state.StageObs) bool { return o.Rule == rollout.Rule && o.Begun == rollout.Begun })
 	if i < 0 {
-		return topology.StageObs{}, false
+		return state.StageObs{}, false
 	}
 	return h.obs.Stages[i], true
 }
 
 // isAffectedByRule reports whether the host has something that a new self-healing rule applies to, such as a matching copy or
 // disk.
-func (h *hostPlan) isAffectedByRule(rollout *topology.Stage) bool {
+func (h *hostPlan) isAffectedByRule(rollout *state.Stage) bool {
 	o, _ := h.stageReport(rollout)
 	return o.Has
 }
 
 // removeLostHostsFromStage removes unreachable and deleted hosts from those that are trying out a new rule. The returned
 // command restarts the current rollout stage with the remaining hosts. It is nil if no host is missing.
-func (p *stagePlanner) removeLostHostsFromStage(st *topology.Stage) *topology.AdvanceRuleRollout {
+func (p *stagePlanner) removeLostHostsFromStage(st *state.Stage) *state.AdvanceRuleRollout {
 	left := slices.DeleteFunc(slices.Clone(st.Hosts), func(host string) bool {
 		h, ok := p.view.byName[host]
 		return !ok || !h.reporting
@@ -191,29 +192,29 @@ func (p *stagePlanner) removeLostHostsFromStage(st *topology.Stage) *topology.Ad
 	case len(left) == len(st.Hosts):
 		return nil
 	case len(left) == 0:
-		return &topology.AdvanceRuleRollout{Reach: topology.ReachNone}
+		return &state.AdvanceRuleRollout{Reach: state.ReachNone}
 	}
-	return &topology.AdvanceRuleRollout{Reach: st.Reach, Hosts: left, First: st.First, Zone: st.Zone}
+	return &state.AdvanceRuleRollout{Reach: st.Reach, Hosts: left, First: st.First, Zone: st.Zone}
 }
 
 // expandBeyondCanaryHost chooses the hosts that get a new rule after the single canary host. Normally these are the hosts in the
 // canary's zone. It takes a tenth of all hosts instead if the zone is unset, contains only the canary, or covers the whole
 // mesh. It returns nil if no host would be added.
-func (p *stagePlanner) expandBeyondCanaryHost(st *topology.Stage) *topology.AdvanceRuleRollout {
+func (p *stagePlanner) expandBeyondCanaryHost(st *state.Stage) *state.AdvanceRuleRollout {
 	first, ok := p.view.byName[st.First]
 	if !ok {
 		return nil
 	}
 
 	list := p.healthyHostsByPreference(st)
-	next := &topology.AdvanceRuleRollout{Reach: topology.ReachPart, First: st.First}
+	next := &state.AdvanceRuleRollout{Reach: state.ReachPart, First: st.First}
 	if zone := first.obs.Labels[labelZone]; zone != "" {
 		for _, host := range list {
 			if host.obs.Labels[labelZone] == zone {
 				next.Hosts = append(next.Hosts, host.Name)
 			}
 		}
-		next.Zone = topology.Clip(zone)
+		next.Zone = state.Clip(zone)
 	}
 
 	if n := len(next.Hosts); n <= 1 || n >= len(list) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -190,7 +191,7 @@ func (h *hostPlan) freePort(key topology.CopyKey, name string, others map[string
 		return 0
 	}
 	width := last - first + 1
-	start := topology.PortHash(key, name, width)
+	start := state.PortHash(key, name, width)
 	for i := range width {
 		if port := first + (start+i)%width; h.isPortAvailable(key, port, others) {
 			return port
@@ -220,10 +221,10 @@ func containsPort(ports map[string]int, port int) bool {
 func (h *hostPlan) portTaken(port int) bool { return slices.Contains(h.obs.Ports, port) }
 
 // buildPlacement returns the placement of a copy on a host that accepts it.
-func (r *placementRequest) buildPlacement(h *hostPlan, version string) topology.Placement {
+func (r *placementRequest) buildPlacement(h *hostPlan, version string) state.Placement {
 	ports, _ := h.assignPorts(r)
 	if !r.spec.Run.HostNetwork() {
-		ports = topology.PortsInsideNetNamespace(r.spec)
+		ports = state.PortsInsideNetNamespace(r.spec)
 	}
-	return topology.Placement{App: r.key.App, N: r.key.N, Host: h.Name, Version: version, Ports: ports, Tried: r.avoidHosts}
+	return state.Placement{App: r.key.App, N: r.key.N, Host: h.Name, Version: version, Ports: ports, Tried: r.avoidHosts}
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // runSmokeChecks asks one copy's host to run the smoke checks, and handles the result. If that copy is
@@ -22,9 +22,9 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 			return
 		}
 		switch {
-		case c.obs.SmokeEnd == topology.SmokeFailed:
+		case c.obs.SmokeEnd == state.SmokeFailed:
 			p.fail(a, "the smoke check failed, run beside "+c.Key().String()+" on "+c.Host+": "+c.smokeFailure())
-		case c.obs.SmokeEnd == topology.SmokePassed &&
+		case c.obs.SmokeEnd == state.SmokePassed &&
 			(a.isAwaitingBlueGreenCutover() && a.greenSetHealthy() || !a.isAwaitingBlueGreenCutover() && a.allCopiesUpdatedAndHealthy()):
 			p.continueAfterAllHealthy(a)
 		}
@@ -42,7 +42,7 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 	// Use the current revision as the id of this smoke test. Every committed change raises the revision, so no later test
 	// can get the same id.
 	r.SmokeN, r.SmokeID = set[i].N, p.view.state.Revision()
-	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+	p.draft.setRollout(a, state.SetRollout{Rollout: r})
 }
 
 // smokeFailure returns the reason why the smoke checks failed. It is never empty.

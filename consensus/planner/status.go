@@ -6,12 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
-func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
+func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 	decided := newPlanner(s, obs)
 	decided.view.showDataDetails = true
 	for _, a := range decided.view.apps {
@@ -58,8 +59,8 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
-		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.MissingDependencyWarnings(s, a.Spec)
-		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
+		st.Service, st.Notes = s.ServiceStatus(a.Spec), state.MissingDependencyWarnings(s, a.Spec)
+		st.Needs, st.Routes = slices.Clone(a.Spec.After), state.RouteStatuses(s, a.Spec)
 		for _, ref := range a.Spec.References() {
 			if ref.App != st.App && !slices.Contains(st.Needs, ref.App) {
 				st.Needs = append(st.Needs, ref.App)
@@ -280,7 +281,7 @@ func (v *meshView) presentRolloutReason(a *appPlan) string {
 	if r.Reason == "" || r.Failed != "" || r.Phase == topology.PhaseSmoke || !a.halted && !a.isChanging() {
 		return r.Reason
 	}
-	key, namesCopy := topology.CopyOfProblem(a.Spec.Name, r.Reason)
+	key, namesCopy := state.CopyOfProblem(a.Spec.Name, r.Reason)
 	i, placed := findCopy(a.copies, key.N)
 	if !namesCopy || !placed || a.copies[i].Version != a.Version || !a.copies[i].reportCurrent {
 		return r.Reason
@@ -288,9 +289,9 @@ func (v *meshView) presentRolloutReason(a *appPlan) string {
 
 	switch c := a.copies[i]; {
 	case a.halted && c.healthy && c.obs.LapsedAfter == 0:
-		return topology.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now") + v.refusedRollbackText(a)
+		return state.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now") + v.refusedRollbackText(a)
 	case c.obs.Failed && c.obs.Why != "" && (c.obs.State == topology.CopyFailed || c.obs.State == topology.CopyBackoff):
-		return topology.Clip(a.failureReason(c)) + v.refusedRollbackText(a)
+		return state.Clip(a.failureReason(c)) + v.refusedRollbackText(a)
 	}
 	return r.Reason
 }
@@ -298,13 +299,13 @@ func (v *meshView) presentRolloutReason(a *appPlan) string {
 // addFailedCopy names the copy that has failed a rollout. If the app is held for what that copy still reports, the reason of
 // the app is about it too.
 func (a *appPlan) addFailedCopy(st *topology.AppStatus) {
-	key, ok := topology.CopyOfProblem(st.App, st.Rollout.Reason)
+	key, ok := state.CopyOfProblem(st.App, st.Rollout.Reason)
 	if !ok {
 		return
 	}
 	st.FailedCopy = key.String()
 	i, placed := findCopy(a.copies, key.N)
-	if placed && st.State == topology.AppHeld && a.copies[i].obs.Why != "" && st.Rollout.Reason == topology.Clip(a.failureReason(a.copies[i])) {
+	if placed && st.State == topology.AppHeld && a.copies[i].obs.Why != "" && st.Rollout.Reason == state.Clip(a.failureReason(a.copies[i])) {
 		st.WhyCopy = st.FailedCopy
 	}
 }

@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -292,6 +293,6 @@ func (p *surgePlanner) switchToInPlace(a *appPlan, h *hostPlan) bool {
 	}
 	next := a.Rollout
 	next.InPlace = true
-	p.draft.setRollout(a, topology.SetRollout{Rollout: next})
+	p.draft.setRollout(a, state.SetRollout{Rollout: next})
 	return true
 }

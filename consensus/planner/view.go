@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -21,15 +22,15 @@ const (
 // meshView is the planner's working model of the cluster. It combines the Raft state with the hosts' reports. Each planned
 // change is applied to it at once, so that later planning steps see the earlier ones.
 type meshView struct {
-	state       *topology.State
-	obs         topology.Observations
+	state       *state.State
+	obs         state.Observations
 	hosts       []*hostPlan // all hosts of the mesh, up or down, sorted by name
 	byName      map[string]*hostPlan
 	apps        []*appPlan                       // sorted by name
 	orphans     map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
 	groups      []*appGroup                      // sorted by the name of their first member
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
-	goneOrphans []topology.Orphan                // removed copies whose processes have exited, according to their hosts
+	goneOrphans []state.Orphan                   // removed copies whose processes have exited, according to their hosts
 
 	hasCordons bool // some host is cordoned, and the mesh acts on cordons
 	// showDataDetails adds the size and the age of data to messages. It is set only for a status, because the leader emits an
@@ -39,18 +40,18 @@ type meshView struct {
 
 // hostPlan is a host with its observation and the resources in use.
 type hostPlan struct {
-	topology.Host
+	state.Host
 	labelSet         int // identifies the host's set of labels; equal sets have equal numbers
-	obs              topology.HostObs
-	reporting        bool                                  // the host is alive in gossip, and its reports arrive
-	upToDate         bool                                  // the host's last report is based on its current assignments
-	cordon           topology.Cordon                       // empty if the host is in service, or the mesh ignores cordons
-	copies           int                                   // the number of copies placed here
-	orphans          int                                   // number of removed copies whose processes may still run on this host
-	reservingOrphans map[topology.CopyKey]*topology.Orphan // removed copies that may still run here, and so still reserve ports or memory
-	orphanMemory     int64                                 // memory in bytes reserved for removed copies that may still run here
-	starting         int                                   // copies that are starting
-	movableCopies    int                                   // copies that can move: all but per-host copies
+	obs              state.HostObs
+	reporting        bool                               // the host is alive in gossip, and its reports arrive
+	upToDate         bool                               // the host's last report is based on its current assignments
+	cordon           topology.Cordon                    // empty if the host is in service, or the mesh ignores cordons
+	copies           int                                // the number of copies placed here
+	orphans          int                                // number of removed copies whose processes may still run on this host
+	reservingOrphans map[topology.CopyKey]*state.Orphan // removed copies that may still run here, and so still reserve ports or memory
+	orphanMemory     int64                              // memory in bytes reserved for removed copies that may still run here
+	starting         int                                // copies that are starting
+	movableCopies    int                                // copies that can move: all but per-host copies
 	copiesByApp      map[string]int
 	cpu              float64
 	memory           int64
@@ -68,7 +69,7 @@ type hostPlan struct {
 
 // appPlan is an app with its copies.
 type appPlan struct {
-	*topology.AppEntry
+	*state.AppEntry
 	view               *meshView
 	copies             []*copyPlan // the app's copies, excluding surge copies, sorted by number
 	surge              []*copyPlan // surge copies other than replacements, by number
@@ -77,7 +78,7 @@ type appPlan struct {
 	frozen             bool        // an operator's freeze covers the app, so no automatic change begins
 	capacityWaitReason string      // why the rollout waits for capacity
 	neverFits          bool        // no host will ever have the capacity that the rollout waits for
-	watchesData        bool        // the mesh's level has topology.DataGuard
+	watchesData        bool        // the mesh's level has state.DataGuard
 	noSurgeCapacity    bool        // no host takes a needed surge copy
 	want               int         // the desired number of copies, without surge copies
 	minReady           int         // update.min_ready; 0 if the app's count is 0
@@ -86,8 +87,8 @@ type appPlan struct {
 
 	traffic *newVersionTraffic // request and error counts of the new version; nil if max_error_rate does not apply
 
-	programs map[topology.PackagedProgram]topology.ProgramObs // Observations.Programs
-	lacks    map[topology.Needs]map[string]topology.Lack      // Observations.Lacks
+	programs map[state.PackagedProgram]state.ProgramObs // Observations.Programs
+	lacks    map[state.Needs]map[string]state.Lack      // Observations.Lacks
 
 	returnsTo string // the host to which a copy of the app or its group returns after a failed move
 
@@ -171,10 +172,10 @@ func (v *meshView) assignLabelSetIDs() {
 
 // copyPlan is a placed copy with its host's report.
 type copyPlan struct {
-	topology.Placement
+	state.Placement
 	app           *appPlan
 	host          *hostPlan
-	obs           topology.CopyObs
+	obs           state.CopyObs
 	reported      bool // the host reports the copy, at any generation
 	reportCurrent bool // the host reports the copy's current generation
 	ready         bool
@@ -195,13 +196,13 @@ type copyPlan struct {
 	minReadyWait  string // why update.min_ready keeps the copy running
 }
 
-func newMeshView(s *topology.State, obs topology.Observations) *meshView {
+func newMeshView(s *state.State, obs state.Observations) *meshView {
 	v := &meshView{state: s, obs: obs, byName: map[string]*hostPlan{}, orphans: map[topology.CopyKey][]*hostPlan{}}
 	published := s.PublishedPorts()
 
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
-		if len(o.Boot) > topology.MaxID {
+		if len(o.Boot) > state.MaxID {
 			o.Boot = "" // a lease grant with so long a boot id would get the whole Place command rejected
 		}
 		h := &hostPlan{
@@ -231,7 +232,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	return v
 }
 
-func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
+func (v *meshView) newAppPlan(e *state.AppEntry) *appPlan {
 	a := &appPlan{
 		AppEntry: e, view: v, halted: e.Rollout.Outcome == topology.OutcomeHeld, want: e.Spec.Copies(),
 		parallel:     max(1, e.Spec.Update.Parallel),
@@ -241,7 +242,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		replacesLost: e.Spec.Disconnect.Policy != intent.DisconnectKeep,
 		programs:     v.obs.Programs,
 		lacks:        v.obs.Lacks,
-		watchesData:  v.state.FeatureLevel() >= topology.WriterLevel,
+		watchesData:  v.state.FeatureLevel() >= state.WriterLevel,
 	}
 
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.newVersionTrafficOf(a)
@@ -292,7 +293,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 func (a *appPlan) allCopies() []*copyPlan { return slices.Concat(a.copies, a.surge, a.replacements) }
 
 // copyListFor returns the app's list that a placement belongs in: regular copies, surge copies or replacements.
-func (a *appPlan) copyListFor(c topology.Placement) *[]*copyPlan {
+func (a *appPlan) copyListFor(c state.Placement) *[]*copyPlan {
 	switch {
 	case c.Relief != nil:
 		return &a.replacements
@@ -316,7 +317,7 @@ func (v *meshView) findReportedOrphans() {
 }
 
 // reserve adds a copy's CPU, memory and ports to the host's use.
-func (h *hostPlan) reserve(a *appPlan, c topology.Placement) {
+func (h *hostPlan) reserve(a *appPlan, c state.Placement) {
 	need := a.Versions[c.Version].Resources
 	h.cpu += need.CPU
 	h.memory += int64(need.Memory)
@@ -327,7 +328,7 @@ func (h *hostPlan) reserve(a *appPlan, c topology.Placement) {
 }
 
 // release removes a copy's CPU, memory and ports from the host's use.
-func (h *hostPlan) release(a *appPlan, c topology.Placement) {
+func (h *hostPlan) release(a *appPlan, c state.Placement) {
 	need := a.Versions[c.Version].Resources
 	h.cpu -= need.CPU
 	h.memory -= int64(need.Memory)

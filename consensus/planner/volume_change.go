@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // VolumesDetachedByApply returns the non-empty volumes whose files the apps would no longer see after the given declarations are
 // applied. It omits a volume that only moves to another path, because the declaration asks for that explicitly.
-func VolumesDetachedByApply(s *topology.State, decls intent.Intents) (list []topology.PartedVolume) {
+func VolumesDetachedByApply(s *state.State, decls intent.Intents) (list []topology.PartedVolume) {
 	for _, next := range decls.Apps {
 		a, _ := s.App(next.Name)
 		list = append(list, VolumesDetachedBySpec(a, next)...)
@@ -21,7 +22,7 @@ func VolumesDetachedByApply(s *topology.State, decls intent.Intents) (list []top
 }
 
 // VolumesDetachedBySpec returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec.
-func VolumesDetachedBySpec(a topology.App, newSpec intent.App) (list []topology.PartedVolume) {
+func VolumesDetachedBySpec(a state.App, newSpec intent.App) (list []topology.PartedVolume) {
 	dirs := newSpec.VolumeDirs()
 	_, hasFirst := a.DataLocation(0)
 	for _, name := range nonEmptyVolumes(a) {
@@ -51,7 +52,7 @@ func VolumesDetachedBySpec(a topology.App, newSpec intent.App) (list []topology.
 }
 
 // findCopyWithFilesExceptFirst returns the lowest copy number above 0 that has files in the given volume, or 0 if there is none.
-func findCopyWithFilesExceptFirst(a topology.App, volume string) int {
+func findCopyWithFilesExceptFirst(a state.App, volume string) int {
 	for _, h := range a.Homes {
 		if h.N > 0 && h.Checkpoint.Filled.Has(a.Spec.VolumeDir(volume)) {
 			return h.N
@@ -77,7 +78,7 @@ func pathsHiddenByNewVolumes(existing topology.PartedVolume, oldSpec, newSpec in
 // filesLeftByRollbackText returns a note for the message of an automatic rollback, or "". The failed version may have added
 // volumes that the old version does not mount. The note tells the user where their files remain. They do not block the
 // rollback, because the old version never needed them.
-func filesLeftByRollbackText(a topology.App) string {
+func filesLeftByRollbackText(a state.App) string {
 	var left []string
 	for _, p := range VolumesDetachedBySpec(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
 		for _, h := range a.Homes {
@@ -89,19 +90,19 @@ func filesLeftByRollbackText(a topology.App) string {
 	if len(left) == 0 {
 		return ""
 	}
-	return topology.Clip("; version " + a.Stable + " does not see the files of a new volume, which stay in " + strings.Join(left, ", "))
+	return state.Clip("; version " + a.Stable + " does not see the files of a new volume, which stay in " + strings.Join(left, ", "))
 }
 
 // nonEmptyVolumes returns the names of the volumes that hold files in any copy.
-func nonEmptyVolumes(a topology.App) []string {
+func nonEmptyVolumes(a state.App) []string {
 	return slices.DeleteFunc(a.Spec.OwnVolumes(), func(name string) bool {
-		return !slices.ContainsFunc(a.Homes, func(h topology.Home) bool { return h.Checkpoint.Filled.Has(a.Spec.VolumeDir(name)) })
+		return !slices.ContainsFunc(a.Homes, func(h state.Home) bool { return h.Checkpoint.Filled.Has(a.Spec.VolumeDir(name)) })
 	})
 }
 
 // fileWarnings warns of two changes that affect an app's files. Running the app as a different Unix user changes their
 // owner. Adding a volume hides the host's files at its mount path.
-func fileWarnings(s *topology.State, decls intent.Intents) (lines []string) {
+func fileWarnings(s *state.State, decls intent.Intents) (lines []string) {
 	for _, next := range decls.Apps {
 		a, exists := s.App(next.Name)
 		if a.Spec.Run.User != next.Run.User && len(nonEmptyVolumes(a)) > 0 {

@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -25,7 +26,7 @@ func (a *appPlan) writesDeclaredData(version intent.App, host *hostPlan) bool {
 	}
 	for _, m := range version.Mounts { // order does not matter
 		storesFiles := func(c *copyPlan) bool {
-			return (host == nil || c.host == host) && a.storageOf(m, c.host) != topology.StorageNone
+			return (host == nil || c.host == host) && a.storageOf(m, c.host) != state.StorageNone
 		}
 		if !m.ReadOnly && slices.ContainsFunc(a.copies, storesFiles) {
 			return true
@@ -87,8 +88,8 @@ func (a *appPlan) BlueGreen() bool {
 	return !a.hasMountHomes() && (a.want > 1 || a.allowsExtraWriter())
 }
 
-// mayUseWriterLevel reports whether the leader can commit what topology.WriterLevel adds. The first use raises the level.
+// mayUseWriterLevel reports whether the leader can commit what state.WriterLevel adds. The first use raises the level.
 func (v *meshView) mayUseWriterLevel() bool {
-	return v.state.FeatureLevel() >= topology.WriterLevel ||
-		!slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return !h.Worker && !h.supportsMeshLevel(topology.WriterLevel) })
+	return v.state.FeatureLevel() >= state.WriterLevel ||
+		!slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return !h.Worker && !h.supportsMeshLevel(state.WriterLevel) })
 }

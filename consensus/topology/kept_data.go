@@ -1,14 +1,6 @@
 package topology
 
-import (
-	"crypto/sha256"
-	"fmt"
-	"strings"
-	"time"
-)
-
-// MaxKept limits how many kept data directories a host reports. The newest ones are reported.
-const MaxKept = 200
+import "time"
 
 // KeptData is a data directory that a host keeps although no copy uses it.
 type KeptData struct {
@@ -27,16 +19,6 @@ type KeptData struct {
 	// Relation says how this directory's contents relate to the copy's current data, for example older or newer. It is empty
 	// if that is unknown.
 	Relation Relation `json:"relation,omitempty"`
-}
-
-// RetainedDataID returns a short hash of parts, which serves as KeptData.ID.
-func RetainedDataID(parts ...string) string {
-	return fmt.Sprintf("%.5x", sha256.Sum256([]byte(strings.Join(parts, "\x00"))))
-}
-
-// IsValidRetainedDataID reports whether id has the form of a result of RetainedDataID.
-func IsValidRetainedDataID(id string) bool {
-	return len(id) == 10 && strings.Trim(id, "0123456789abcdef") == ""
 }
 
 // RestoreCommand returns the CLI command that restores the copy from this kept directory.

@@ -70,10 +70,6 @@ func encodeLineage(dataSetID uint64, branches []lineageBranch) Lineage {
 	return Lineage(b)
 }
 
-// ParseLineage validates the text form of a lineage. For malformed text it returns the empty value, which means
-// "unknown".
-func ParseLineage(text string) Lineage { return encodeLineage(Lineage(text).parse()) }
-
 // FirstBranchID returns the id of the first branch in the data's lineage, or 0 if the lineage is unknown. The id stays the same
 // across moves and restores. It changes only when the copy starts over with empty volumes.
 func (l Lineage) FirstBranchID() uint64 {
@@ -203,23 +199,8 @@ func (l Lineage) withPositionOnBranch(update func(uint32) uint32) Lineage {
 	return encodeLineage(identity, branches)
 }
 
-// CopyLineage is a host's report of the lineage of one copy's data.
-type CopyLineage struct {
-	Copy    CopyKey `json:"copy"`
-	Data    uint64  `json:"data"`    // the copy's Data.ID at the time of the report
-	Lineage Lineage `json:"lineage"` // the data's lineage, without the changes made on its current branch
-}
-
-func (ed *homeEditor) recordLineages(list []CopyLineage) {
-	for _, reported := range list {
-		app, ok := ed.state.apps.Get([]byte(reported.Copy.App))
-		if !ok {
-			continue
-		}
-		if h, ok := app.DataLocation(reported.Copy.N); ok && h.Data.ID == reported.Data && h.Lineage != reported.Lineage {
-			h.Lineage = ParseLineage(string(reported.Lineage))
-			ed.setHomes(app, app.withHome(h))
-			ed.tx.changedHosts[h.Host] = true
-		}
-	}
+// ParseLineage validates the text form of a lineage. For malformed text it returns the empty value, which means
+// "unknown".
+func ParseLineage(text string) Lineage {
+	return encodeLineage(Lineage(text).parse())
 }

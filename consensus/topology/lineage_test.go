@@ -1,6 +1,8 @@
 package topology
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestDataLineagesAreComparedAcrossForks(t *testing.T) {
 	first := Lineage("").RestartHistory(1)

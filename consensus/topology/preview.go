@@ -6,21 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
-
-// WhatIf is the input of a preview: intents to declare (nil: none), hosts to lose and hosts to
-// drain, all at once.
-type WhatIf struct {
-	Put   *PutIntents
-	Lose  []string
-	Drain []string
-	// PutLast changes the order of the simulation. First the hosts are lost or drained and the mesh settles. Only then are
-	// the new declarations applied.
-	PutLast bool
-	// Voters lists the current Raft voters. If it is nil, the preview assumes that a quorum remains.
-	Voters []string
-}
 
 // Preview is the simulated result of a WhatIf.
 type Preview struct {
@@ -222,42 +208,6 @@ type Capacity struct {
 	PortsFree  int     `json:"ports_free"`
 }
 
-// The states of a host in a preview.
-const (
-	CapacityUp     = "up"
-	CapacityLost   = "lost"   // gossip reports the host dead, or the preview assumes its loss
-	CapacitySilent = "silent" // alive by gossip, but the leader does not hear from it
-	CapacityDrain  = "drain"  // draining or drained
-)
-
-// Changes returns the changes that the given PutIntents command would make to the stored declarations.
-func Changes(s *State, put PutIntents) []intent.Change {
-	named := map[string]bool{}
-	for _, key := range KeysOf(put.Intents) {
-		named[key] = true
-	}
-	old := s.intentsMatching(func(d declaredResource) bool {
-		if d.kind == intent.ChangeApp {
-			return named[d.name] || put.MayPruneApp(d.set, d.name)
-		}
-		return named[KeyOf(d.kind, d.name)] || put.Prune && put.Set != "" && d.set == put.Set
-	})
-	return append(s.diff(old, put.Intents), secretChanges(s, put)...)
-}
-
-// Refusals returns the apps of an apply that the policies would reject, in declared
-// order.
-func (s *State) Refusals(put PutIntents) (list []Refusal) {
-	for _, spec := range put.Intents.Apps {
-		if why := s.images.Forbidden(spec.Run); why != "" {
-			list = append(list, Refusal{App: spec.Name, Reason: why})
-		} else if refused := s.keyring.refuseUnsigned(spec); refused != nil && s.needsPolicyCheck(spec) {
-			list = append(list, refused...)
-		}
-	}
-	return list
-}
-
 // Failover gives the longest downtime of a singleton after the loss of its host, as it follows from the lease timers.
 // The wait cannot be shortened, because the lost host may still be running the copy.
 type Failover struct {
@@ -274,26 +224,4 @@ type Failover struct {
 	WaitsForData bool `json:"waits_for_data,omitempty"`
 	// MirrorAfterMS, if set, is how long the copy waits for its host before it starts from its mirror.
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
-}
-
-// WithoutAdmissionPolicies returns a clone of the state for simulations, with three safeguards turned off: required signatures, the
-// ban on root in containers, and the staged rollout of rules. None of them affects placement. The result must not be
-// stored.
-func (s *State) WithoutAdmissionPolicies() *State {
-	open := *s
-	open.keyring.policy.Required, open.images.RootOff = false, false
-	open.stagedRules, open.stagePolicy = New().stagedRules, RuleRolloutPolicy{Off: true}
-	return &open
-}
-
-// WithFullyParallelUpdates returns the state with every app free to update all its copies at once. The result is
-// for previews, and is never stored.
-func (s *State) WithFullyParallelUpdates() *State {
-	unpaced := *s
-	for e := range radix.Values(s.apps) {
-		next := *e
-		next.Spec.Update.Parallel = max(e.Spec.Copies(), s.hosts.Len(), 1)
-		unpaced.apps = insert(unpaced.apps, e.Spec.Name, &next)
-	}
-	return &unpaced
 }

@@ -1,10 +1,8 @@
 package topology
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -324,26 +322,6 @@ const (
 	RoleStandby CopyRole = "standby" // in the idle set of a blue-green update
 )
 
-// FormatCopyProblem formats a copy's name, host and problem as one line, for rollouts and statuses alike. The format of the
-// line's beginning must not change: Rollout.Reason stores it, and is the state's only record of which copy failed.
-func FormatCopyProblem(id, host, why string) string {
-	if host == "" {
-		return id + ": " + why
-	}
-	return fmt.Sprintf("%s on %s: %s", id, host, why)
-}
-
-// CopyOfProblem returns the copy of an app that a line of FormatCopyProblem is about.
-func CopyOfProblem(app, line string) (key CopyKey, ok bool) {
-	key.App = app
-	_, err := fmt.Sscanf(line, app+"/%d", &key.N)
-	return key, err == nil
-}
-
-// MuchData is the size of STATE_DIR, in bytes, at which an app without volumes gets a warning
-// that the data ends with its host.
-const MuchData = 1_000_000
-
 // CopyData describes the data of a copy with volumes.
 type CopyData struct {
 	Copy    string    `json:"copy"`
@@ -409,10 +387,4 @@ type RunStatus struct {
 	Ended   time.Time  `json:"ended,omitzero"`
 	Why     string     `json:"why,omitempty"`
 	Index   uint64     `json:"index,omitempty"` // log index at which the run began, which is later than that of its request
-}
-
-// DescribeAppsNotRolledBack formats the warning shown after one app was rolled back, while other apps that were deployed with it stay on
-// their new versions.
-func DescribeAppsNotRolledBack(apps []string) string {
-	return "these apps of the same apply keep their new versions: " + strings.Join(apps, ", ")
 }

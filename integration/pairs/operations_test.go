@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -315,7 +316,7 @@ func (h *history) saveSnapshot() error {
 
 // restoreSnapshot restores the declarations of the mesh. Its plan names the apps that go or come back.
 func (h *history) restoreSnapshot() error {
-	saved, err := topology.ReadBackup(bytes.NewReader(h.snapshot))
+	saved, err := state.ReadBackup(bytes.NewReader(h.snapshot))
 	must(h.t, err)
 	return h.command("snapshot restore", func(ctx context.Context, c *client.Client) error {
 		plan, err := c.Restore(ctx, api.RestoreRequest{Restore: saved.State.ToRestoreCommand(), Check: true})

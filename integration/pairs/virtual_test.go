@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
@@ -88,7 +88,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 		cfg.Labels[host], cfg.HostPaths[host] = map[string]string{"name": host}, []string{w.files}
 	}
 
-	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
+	cfg.Maintain = func(host string, _ state.MaintenanceOrder) error { w.reboots <- host; return nil }
 	cfg.Command = func(dir string, id workload.CopyID, c workload.Command) error {
 		return ledger.RunCommand(c.Argv[0], filepath.Join(dir, ledgerID{id.String(), "data"}.path()), c.Stdin.(*os.File), c.Stdout.(*os.File))
 	}

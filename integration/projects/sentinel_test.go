@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -109,7 +110,7 @@ func (c *cache) settle() (master topology.CopyStatus) {
 				c.host, c.client = c.hostNamed(cp.Host), fmt.Sprintf("/proc/%d/ns/net", cp.Pid)
 			}
 		}
-		name := topology.PeerName(slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.ID == master.ID }), "redis")
+		name := state.PeerName(slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.ID == master.ID }), "redis")
 		err := errors.Join(c.ask(st.Service.Addr+":6379", "INFO replication", "state=online", 2),
 			c.ask(st.Service.Addr+":6379", "CONFIG GET replica-announce-ip", name, 1))
 		for _, peer := range c.status("cache-sentinel").Service.Peers {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // stopTogether stops two running apps in one batch, after a batch that is refused. It returns the revision of each stop.
@@ -84,9 +84,9 @@ func TestBatchedCommandsDoNotRaiseTheFeatureLevelOfAnOlderMesh(t *testing.T) {
 
 		snapshot, err := client.New(client.Config{Agent: h.Client}).Snapshot(t.Context())
 		m.must("save a snapshot", err)
-		saved, err := topology.ReadBackup(bytes.NewReader(snapshot.Data))
+		saved, err := state.ReadBackup(bytes.NewReader(snapshot.Data))
 		m.must("read the snapshot", err)
-		if level := saved.State.FeatureLevel(); level != topology.BatchLevel-1 {
+		if level := saved.State.FeatureLevel(); level != state.BatchLevel-1 {
 			t.Errorf("the mesh has level %d", level)
 		}
 	})

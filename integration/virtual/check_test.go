@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -97,17 +97,17 @@ func TestInvariantCheckersDetectViolationsInKnownBadHistories(t *testing.T) {
 }
 
 func TestCheckerDetectsOutdatedAssignments(t *testing.T) {
-	at := func(era, term, index uint64) topology.HostAssignments {
-		return topology.HostAssignments{Host: "a", Era: era, Term: term, Index: index}
+	at := func(era, term, index uint64) state.HostAssignments {
+		return state.HostAssignments{Host: "a", Era: era, Term: term, Index: index}
 	}
 	for _, c := range []struct {
-		next topology.HostAssignments
+		next state.HostAssignments
 		bad  bool
 	}{
 		{at(1, 2, 11), false}, {at(1, 3, 10), false}, {at(2, 1, 1), false},
 		{at(1, 2, 10), false}, // after its file was lost
 		{at(1, 2, 9), true}, {at(1, 1, 11), true}, {at(1, 3, 9), true}, {at(0, 9, 99), true},
-		{topology.HostAssignments{Host: "b", Era: 1, Term: 1, Index: 1}, false},
+		{state.HostAssignments{Host: "b", Era: 1, Term: 1, Index: 1}, false},
 	} {
 		f := newFreshness()
 		f.accept(at(1, 2, 10))

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -166,7 +166,7 @@ func readSnapshot(t *testing.T, released string) {
 	}
 	defer f.Close()
 
-	b, err := topology.ReadBackup(f)
+	b, err := state.ReadBackup(f)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -197,7 +198,7 @@ func TestPlanWarnsOfDataOutsideVolumes(t *testing.T) {
 		db.Place.Host = ""
 		m.Apply(db)
 		dir := filepath.Join(from.dataDir(), "apps/db/0/state")
-		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "rows"), make([]byte, 2*topology.MuchData), 0o644)); err != nil {
+		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "rows"), make([]byte, 2*state.MuchData), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 		awaitPlan := func(warnings int, req api.ApplyRequest) {

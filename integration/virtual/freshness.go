@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // freshness checks that no agent accepts older assignments (S3), even across restarts. It may
 // be used from any goroutine.
 type freshness struct {
 	mu       sync.Mutex
-	last     map[string]topology.HostAssignments
-	past     map[string][]topology.HostAssignments // all that differ in more than the term
+	last     map[string]state.HostAssignments
+	past     map[string][]state.HostAssignments // all that differ in more than the term
 	terms    map[uint64]bool
 	accepted int
 	wrong    []string
@@ -21,10 +21,10 @@ type freshness struct {
 }
 
 func newFreshness() *freshness {
-	return &freshness{last: map[string]topology.HostAssignments{}, past: map[string][]topology.HostAssignments{}, terms: map[uint64]bool{}}
+	return &freshness{last: map[string]state.HostAssignments{}, past: map[string][]state.HostAssignments{}, terms: map[uint64]bool{}}
 }
 
-func (f *freshness) accept(sl topology.HostAssignments) {
+func (f *freshness) accept(sl state.HostAssignments) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.accepted++
@@ -57,12 +57,12 @@ func (f *freshness) told() int {
 }
 
 // serve returns earlier assignments of host, which it must not accept again.
-func (f *freshness) serve(host string) (topology.HostAssignments, bool) {
+func (f *freshness) serve(host string) (state.HostAssignments, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	past := f.past[host]
 	if f.lies == 0 || len(past) < 2 {
-		return topology.HostAssignments{}, false
+		return state.HostAssignments{}, false
 	}
 	f.lies--
 	f.lied++
@@ -71,7 +71,7 @@ func (f *freshness) serve(host string) (topology.HostAssignments, bool) {
 
 // rises reports whether b may follow a: nothing in it is older and something is
 // newer.
-func rises(a, b topology.HostAssignments) bool {
+func rises(a, b state.HostAssignments) bool {
 	if a.Era != b.Era {
 		return b.Era > a.Era
 	}

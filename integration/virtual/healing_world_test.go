@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -386,6 +386,6 @@ func (w *world) spool() {
 			continue
 		}
 		w.spooled[p.host] = true
-		w.mesh.must("spool", os.WriteFile(filepath.Join(w.mesh.Host(p.host).CopyDir(p.id.String()), "spool"), make([]byte, topology.MuchData), 0o600))
+		w.mesh.must("spool", os.WriteFile(filepath.Join(w.mesh.Host(p.host).CopyDir(p.id.String()), "spool"), make([]byte, state.MuchData), 0o600))
 	}
 }

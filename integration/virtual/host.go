@@ -17,7 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -286,7 +286,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),
 			Driver:  l.driver.withCommands(h.mesh.cfg.Command), Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
-			Accept: func(sl topology.HostAssignments) {
+			Accept: func(sl state.HostAssignments) {
 				sl.Host = h.Name // the machine, whatever name its agent has
 				h.mesh.freshness.accept(sl)
 			},
@@ -307,7 +307,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		cfg.Seams.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }
 	}
 	if maintain := h.mesh.cfg.Maintain; maintain != nil {
-		step := func(_ context.Context, order topology.MaintenanceOrder) error { return maintain(h.Name, order) }
+		step := func(_ context.Context, order state.MaintenanceOrder) error { return maintain(h.Name, order) }
 		cfg.AllowReboot, cfg.AllowUpgrade, cfg.Seams.Reboot, cfg.Seams.Upgrade = true, true, step, step
 	}
 	if count := h.mesh.cfg.Traffic; count != nil {

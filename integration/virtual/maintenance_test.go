@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -28,7 +29,7 @@ type maintained struct {
 func runMaintained(t *testing.T, hosts int, f func(t *testing.T, m *maintained)) {
 	t.Helper()
 	var m maintained
-	cfg := Config{Hosts: hosts, Seed: 1, Surge: 1, Maintain: func(host string, o topology.MaintenanceOrder) error {
+	cfg := Config{Hosts: hosts, Seed: 1, Surge: 1, Maintain: func(host string, o state.MaintenanceOrder) error {
 		if o.Version == "broken" {
 			return errors.New("the new agent did not come up")
 		}

@@ -35,7 +35,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -52,8 +52,8 @@ type Config struct {
 	// Settle is how long after a fault a copy may still run twice on the affected hosts. Time in
 	// which no leader reaches them does not count. Default 30 s.
 	Settle time.Duration
-	Lease  topology.Timers // of singletons; default topology.DefaultTimers
-	Surge  int             // copies that an app may have beside its count at any time (S5)
+	Lease  state.Timers // of singletons; default state.DefaultTimers
+	Surge  int          // copies that an app may have beside its count at any time (S5)
 
 	// Uncounted skips the checks of copies (S5, S10), for a test that changes apps through a client of its own.
 	Uncounted bool
@@ -80,7 +80,7 @@ type Config struct {
 	Routes   func(host string, table proxy.Table)
 	DialCopy func(ctx context.Context, host, port string) (net.Conn, error)
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
-	Maintain func(host string, order topology.MaintenanceOrder) error
+	Maintain func(host string, order state.MaintenanceOrder) error
 	// Program replaces the command of each copy, for apps that name real programs. It may be nil.
 	Program func(command []string) []string
 	// Entrypoint returns the command of a copy that leaves it to its image. It may be nil.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -230,7 +231,7 @@ func TestMirrorSurvivesRandomHostFaults(t *testing.T) {
 				if d.await(3*time.Minute, "the end of the recovery", func(c topology.CopyData) bool { return c.Moving == nil }).Host == home.Name {
 					// It was given up, and the mirror must have stayed. The host that was hit has yet to report.
 					m.AwaitMembers(time.Minute, 3)
-					Sleep(topology.LeaderWindow)
+					Sleep(state.LeaderWindow)
 					d.recover(to)
 				}
 				d.awaitOn(time.Minute, to)

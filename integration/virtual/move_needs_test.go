@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -33,9 +34,9 @@ func (u *unevenHosts) inspect(host string, req api.InspectRequest) api.Inspectio
 	Sleep(time.Second) // a leader that does not wait for the answer has time to move a copy
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	lacks := make([]topology.Lack, len(req.Needs))
+	lacks := make([]state.Lack, len(req.Needs))
 	if slices.Contains(u.lacking, host) {
-		lacks = slices.Repeat([]topology.Lack{topology.LacksProgram}, len(lacks))
+		lacks = slices.Repeat([]state.Lack{state.LacksProgram}, len(lacks))
 	}
 	return api.Inspection{Lacks: lacks}
 }
@@ -134,7 +135,7 @@ func TestNewLeaderOfADrainMovesNoCopyToAHostWithoutItsProgram(t *testing.T) {
 
 func TestRebootMovesACopyOnlyToAHostThatHasItsProgram(t *testing.T) {
 	var hosts unevenHosts
-	cfg := Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect, Maintain: func(string, topology.MaintenanceOrder) error { return nil }}
+	cfg := Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect, Maintain: func(string, state.MaintenanceOrder) error { return nil }}
 	Run(t, cfg, func(t *testing.T, m *Mesh) {
 		home, others := startWorker(m, movingApps()["stop first"])
 		hosts.set(others...)

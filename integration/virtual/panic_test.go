@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -22,10 +23,10 @@ func poisoned(broken string) func(string, any) {
 	return func(part string, input any) {
 		bad := false
 		switch in := input.(type) {
-		case *topology.State:
-			bad = slices.ContainsFunc(in.Apps(), func(a topology.App) bool { return a.Spec.Run.Env["POISON"] != "" })
-		case topology.HostAssignments:
-			bad = slices.ContainsFunc(in.Assignments, func(a topology.Assignment) bool { return a.Spec.Run.Env["POISON"] != "" })
+		case *state.State:
+			bad = slices.ContainsFunc(in.Apps(), func(a state.App) bool { return a.Spec.Run.Env["POISON"] != "" })
+		case state.HostAssignments:
+			bad = slices.ContainsFunc(in.Assignments, func(a state.Assignment) bool { return a.Spec.Run.Env["POISON"] != "" })
 		case workload.Spec:
 			bad = in.Env["POISON"] != ""
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -426,7 +427,7 @@ func TestOldVotersStepDownAfterAKeyRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer saved.Close()
-		if b, err := topology.ReadBackup(saved); err != nil || len(b.State.Apps()) != 2 || len(b.State.Trust().CAKey) > 0 {
+		if b, err := state.ReadBackup(saved); err != nil || len(b.State.Apps()) != 2 || len(b.State.Trust().CAKey) > 0 {
 			t.Errorf("the saved state is %+v, %v", b, err)
 		}
 		m.Join(lost[0])

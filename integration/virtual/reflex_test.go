@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -124,9 +125,9 @@ func whenEnded(list []act, deaths map[string][]time.Time) []act {
 // withinBudget checks actions against the action budget (S7).
 func withinBudget(t *testing.T, list []act, hosts int) {
 	t.Helper()
-	most := topology.MaxActionsPerWindow(hosts)
+	most := state.MaxActionsPerWindow(hosts)
 	for i := most; i < len(list); i++ {
-		if list[i].at.Sub(list[i-most].at) < topology.BudgetWindow {
+		if list[i].at.Sub(list[i-most].at) < state.BudgetWindow {
 			t.Errorf("%d acts within %s, %d are allowed: %+v to %+v", most+1, list[i].at.Sub(list[i-most].at), most, list[i-most], list[i])
 		}
 	}
@@ -201,7 +202,7 @@ func emptied(t *testing.T, m *Mesh, host string) {
 	}
 	m.Apply(App("rest", 6))
 	m.AwaitReady(30*time.Second, "rest", 6)
-	Sleep(topology.BudgetWindow - time.Minute)
+	Sleep(state.BudgetWindow - time.Minute)
 
 	last := intent.Reflex{
 		Name: "last", When: "leader.self", For: intent.Duration(5 * time.Second), Act: []intent.Action{{Op: "drain_self"}},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
@@ -140,10 +141,10 @@ func TestOlderBackupTargetGetsItsRepositoryID(t *testing.T) {
 		h.Start()
 		m.Await(time.Minute, "the mesh goes on", func(ctx context.Context) error { return h.Get(ctx, "/v1/sets", nil, nil) })
 		n := declareNAS(t, m, restictest.Quick(t))
-		stored := func() (level uint, target topology.BackupTarget) {
+		stored := func() (level uint, target state.BackupTarget) {
 			snap, err := n.c.Snapshot(t.Context())
 			m.must("snapshot", err)
-			b, err := topology.ReadBackup(strings.NewReader(string(snap.Data)))
+			b, err := state.ReadBackup(strings.NewReader(string(snap.Data)))
 			m.must("snapshot", err)
 			target, _ = b.State.BackupTarget("nas")
 			return b.State.FeatureLevel(), target
@@ -151,7 +152,7 @@ func TestOlderBackupTargetGetsItsRepositoryID(t *testing.T) {
 		mount := n.unmount()
 		n.list("there is no repository")
 		mount()
-		if level, target := stored(); level >= topology.LineageLevel || target.RepositoryID != "" {
+		if level, target := stored(); level >= state.LineageLevel || target.RepositoryID != "" {
 			t.Fatalf("level %d, %+v", level, target)
 		}
 		n.spec.AppendOnly = true // it raises the level

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -52,7 +53,7 @@ func TestScheduledJobRunsAtMostOncePerDueTimeAcrossALeaderChange(t *testing.T) {
 			fiveRuns("under the first leader")
 			Sleep(every/2 + time.Duration(seed%8)*time.Millisecond) // a run is being committed
 			leader.Kill()
-			Sleep(topology.LeaderWindow)
+			Sleep(state.LeaderWindow)
 			fiveRuns("under the second leader")
 			leader.Start()
 			m.AwaitMembers(time.Minute, 3)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
@@ -71,10 +71,10 @@ func TestSingletonFailsOver(t *testing.T) {
 				t.Fatalf("with nothing wrong it was not left alone: %v", run)
 			}
 			holder := m.Host(m.History().Running("db")[0].Host)
-			window := topology.DefaultTimers().FailoverTime()
+			window := state.DefaultTimers().FailoverTime()
 			lead := m.Leader() == holder
 			if lead {
-				window += topology.LeaderWindow
+				window += state.LeaderWindow
 			}
 			if seed%2 == 0 {
 				m.Isolate(holder)
@@ -99,8 +99,8 @@ func TestSingletonFailsOver(t *testing.T) {
 			alone(t, m.History(), "db")
 		})
 	})
-	alonePlain.hold(t, "singleton elsewhere", topology.DefaultTimers().FailoverTime())
-	withLeader.hold(t, "singleton elsewhere, its host having led", topology.DefaultTimers().FailoverTime()+topology.LeaderWindow)
+	alonePlain.hold(t, "singleton elsewhere", state.DefaultTimers().FailoverTime())
+	withLeader.hold(t, "singleton elsewhere, its host having led", state.DefaultTimers().FailoverTime()+state.LeaderWindow)
 }
 
 // An agent restart, a drain, an upgrade and a change of leader interrupt a singleton only
@@ -177,7 +177,7 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 		m.AwaitReady(20*time.Second, "db", 1)
 		before := m.History().Running("db")[0]
 		holder := m.Host(before.Host)
-		renew := topology.DefaultTimers().RenewInterval()
+		renew := state.DefaultTimers().RenewInterval()
 		for after := time.Duration(0); after < renew; after += renew / 8 {
 			Sleep(renew + after)
 			holder.Kill()
@@ -214,7 +214,7 @@ func TestSingletonKeepsRunningThroughGracefulAgentRestarts(t *testing.T) {
 				db.Place.Require = []string{"role == 'db'"}
 				m.Apply(db)
 				m.AwaitReady(20*time.Second, "db", 1)
-				renew := topology.DefaultTimers().RenewInterval()
+				renew := state.DefaultTimers().RenewInterval()
 				for after := time.Duration(0); after < renew; after += renew / 8 {
 					Sleep(2*renew + after)
 					m.Host("h1").Stop()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -44,7 +45,7 @@ func onlyWorkersAre(t *testing.T, m *Mesh) {
 func TestWorkerLifecycle(t *testing.T) {
 	t.Parallel()
 	rebooted := make(chan string, 10)
-	cfg := Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1, CertificateLife: 4 * time.Minute, Maintain: func(host string, _ topology.MaintenanceOrder) error {
+	cfg := Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1, CertificateLife: 4 * time.Minute, Maintain: func(host string, _ state.MaintenanceOrder) error {
 		rebooted <- host
 		return nil
 	}}

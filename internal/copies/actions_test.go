@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -23,7 +24,7 @@ func TestRequestedRestartDoesNotWaitForTheDisk(t *testing.T) {
 			}
 			return string(b)
 		}
-		r.set(assign("web", 0, 1, func(a *topology.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))
+		r.set(assign("web", 0, 1, func(a *state.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))
 		r.host.Kill(web, syscall.SIGKILL)
 		pass(saveDelay)
 		before, atStart := memory(), ""
@@ -52,7 +53,7 @@ func TestRequestedRestartDoesNotWaitForTheDisk(t *testing.T) {
 func TestExitIsPublishedOnlyAfterTheRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
-		r.set(assign("web", 0, 1, func(a *topology.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))
+		r.set(assign("web", 0, 1, func(a *state.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))
 		var told []string
 		var spread int64
 		var reported CopyReport

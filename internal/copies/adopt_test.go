@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Assignments that were restored from a backup lack later placements. Running copies are left
@@ -19,7 +19,7 @@ func TestOutdatedAssignmentsDoNotStopRunningCopies(t *testing.T) {
 		before := r.pids()
 		r.kill()
 		r.boot()
-		r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 50, Assignments: []topology.Assignment{web, assign("gone", 0, 7)}})
+		r.m.Resume(state.HostAssignments{MeshID: "m", Host: "h1", Index: 50, Assignments: []state.Assignment{web, assign("gone", 0, 7)}})
 		r.m.StartWithoutLeader()
 		pass(time.Minute)
 		if now := r.pids(); len(now) != 2 || !maps.Equal(before, now) {

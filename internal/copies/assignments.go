@@ -1,18 +1,18 @@
 package copies
 
 import (
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // Set replaces this host's assignments. Setting the same assignments again changes
 // nothing. The caller must never pass older assignments after newer ones.
-func (m *Manager) Set(s topology.HostAssignments) { m.setAssignments(s, false) }
+func (m *Manager) Set(s state.HostAssignments) { m.setAssignments(s, false) }
 
 // Resume loads the assignments that the previous agent saved. Copies that are still running are supervised as usual. The
 // others may have moved to another host meanwhile, so starting them could run them twice. They wait for a call of
 // Manager.ConfirmAssignments or Manager.StartWithoutLeader, even if new assignments are set first.
-func (m *Manager) Resume(s topology.HostAssignments) { m.setAssignments(s, true) }
+func (m *Manager) Resume(s state.HostAssignments) { m.setAssignments(s, true) }
 
 // ConfirmAssignments records that the leader has confirmed the current assignments. From now on, all assigned copies are started and
 // all others are stopped.
@@ -31,7 +31,7 @@ func (m *Manager) stopWaitingForLeader(assignmentsConfirmed bool) {
 	}
 }
 
-func (m *Manager) setAssignments(s topology.HostAssignments, waiting bool) {
+func (m *Manager) setAssignments(s state.HostAssignments, waiting bool) {
 	assignments := make(map[workload.CopyID]copyAssignment, len(s.Assignments))
 	for _, a := range s.Assignments {
 		if a.Standby {

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -36,16 +36,16 @@ type copyAssignment struct {
 	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed
 
-	data      topology.Data
-	borrowed  []topology.Borrowed
-	guard     topology.DataGuard
+	data      state.Data
+	borrowed  []state.Borrowed
+	guard     state.DataGuard
 	created   uint64 // Raft index at which the copy's app was declared
 	singleton bool   // the copy runs only under a lease
 }
 
 // newCopyAssignment converts the leader's assignment to the form that a runner uses. If the assignment is invalid, the error is
 // stored in the result, and later appears in the copy's status.
-func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
+func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 	p, app := a.Placement, a.Spec
 	assigned := copyAssignment{
 		id:      workload.CopyID{App: p.App, N: p.N},
@@ -151,7 +151,7 @@ func driverMountedVolumes(app intent.App) (out []workload.Volume) {
 // hasPrivilegedPort reports whether the app declares a port that takes a privilege to bind.
 func hasPrivilegedPort(app intent.App) bool {
 	for _, p := range app.Ports {
-		if p.Static > 0 && p.Static < topology.FirstUnprivilegedPort {
+		if p.Static > 0 && p.Static < state.FirstUnprivilegedPort {
 			return true
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -25,7 +26,7 @@ func TestPlaceholdersAreFilledEverywhere(t *testing.T) {
 	o := newCopyAssignment(&m.cfg, assign("web", 7, 1, command("web", "-l", "${host.addr}:${port.http-alt}", "$HOME", "${copy.n}", "${state.dir}/db"),
 		port("http-alt", 20001, false), check(intent.Check{Type: intent.CheckExec, Command: []string{"c", "${copy.n}"}}),
 		check(intent.Check{Type: intent.CheckHTTP, Path: "/${host.name}"}),
-		func(a *topology.Assignment) {
+		func(a *state.Assignment) {
 			a.Spec.Run.Env = map[string]string{"ME": "${host.name}/${copy.n}", "PORT_HTTP_ALT": "lie"}
 			a.Spec.Singleton = true
 		}))
@@ -52,7 +53,7 @@ func TestSettingsReachTheDriver(t *testing.T) {
 		t.Fatal(err)
 	}
 	for static, low := range map[int]bool{0: false, 80: true, 1023: true, 1024: false} {
-		o := newCopyAssignment(&m.cfg, assign("web", 7, 1, func(a *topology.Assignment) {
+		o := newCopyAssignment(&m.cfg, assign("web", 7, 1, func(a *state.Assignment) {
 			a.Spec.Run.Umask, a.Spec.Run.OpenFiles, a.Spec.Run.RuntimeDir = "0027", 4096, "web-${copy.n}"
 			a.Spec.Ports = map[string]intent.Port{"http": {Static: static}, "other": {}}
 		}))
@@ -66,13 +67,13 @@ func TestSettingsReachTheDriver(t *testing.T) {
 // copies.
 func TestStartFailureIsReportedImmediately(t *testing.T) {
 	for name, c := range map[string]struct {
-		edit func(*topology.Assignment)
+		edit func(*state.Assignment)
 		why  string
 	}{
 		"binary":      {command("missing"), "does not exist"},
 		"artifact":    {artifact("sha256:gone"), "nobody has it"},
 		"placeholder": {command("sleep", "${port.nope}"), "port.nope"},
-		"signal":      {func(a *topology.Assignment) { a.Spec.Stop.Signal = "SIGWHAT" }, "SIGWHAT"},
+		"signal":      {func(a *state.Assignment) { a.Spec.Stop.Signal = "SIGWHAT" }, "SIGWHAT"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {
@@ -209,7 +210,7 @@ func TestLocalStopStartRestart(t *testing.T) {
 		if rep := r.report(web); rep.State != topology.CopyRunning {
 			t.Fatalf("%+v", rep)
 		}
-		r.set(assign("web", 0, 3, func(a *topology.Assignment) { a.Placement.Stopped = true }))
+		r.set(assign("web", 0, 3, func(a *state.Assignment) { a.Placement.Stopped = true }))
 		if err := r.m.StartLocal(web); err == nil || r.report(web).State != topology.CopyStopped {
 			t.Errorf("started what the mesh has stopped: %v", err)
 		}

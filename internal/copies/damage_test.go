@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
@@ -25,12 +25,12 @@ func TestAgentRecoversFromDamagedProcessRecords(t *testing.T) {
 	d := open()
 	r.boot()
 	web, task := copyOf("web", 0), copyOf("task", 0)
-	var slice topology.HostAssignments
+	var slice state.HostAssignments
 	var pid int
 	// An agent repairs a file when it takes the order. It reports Done before that.
 	done := func(rep CopyReport) bool { return rep.Done == slice.Index && rep.Generation == slice.Index }
 	deploy := func(generation uint64) {
-		slice = topology.HostAssignments{Index: generation, Assignments: []topology.Assignment{
+		slice = state.HostAssignments{Index: generation, Assignments: []state.Assignment{
 			assign("web", 0, generation, command("/bin/sh", "-c", "echo up; exec sleep 1000")),
 			assign("task", 0, generation, command("/bin/sh", "-c", `echo run; echo run >>"$STATE_DIR/runs"`), once),
 		}}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/treesum"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -23,7 +23,7 @@ const (
 	maxWatchedEntries = 100_000
 )
 
-// dataWatch carries out a copy's topology.DataGuard. It belongs to the copy's runner.
+// dataWatch carries out a copy's state.DataGuard. It belongs to the copy's runner.
 type dataWatch struct {
 	path     string
 	leftBy   string        // the last version that had the data without being watched; empty: not known
@@ -130,7 +130,7 @@ func (a *copyAssignment) dataRoots(volumes Volumes) []string {
 	roots := []string{filepath.Join(volumes.CopyDir(a.id), "state")}
 	for name, v := range a.app.Volumes { // order does not matter
 		owner, dir := a.id, a.app.VolumeDir(name)
-		if i := slices.IndexFunc(a.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+		if i := slices.IndexFunc(a.borrowed, func(b state.Borrowed) bool { return b.Volume == name }); i >= 0 {
 			owner, dir = workload.CopyID(a.borrowed[i].Lender), a.borrowed[i].Dir
 		}
 		if !v.ReadOnly && !slices.Contains(a.guard.Ignore, name) {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -70,8 +71,8 @@ func withOtherApps(t *testing.T, f func(r *rig, others *otherApps)) {
 	})
 }
 
-func after(apps ...string) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Spec.After = apps }
+func after(apps ...string) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Spec.After = apps }
 }
 
 func TestCopyWaitsForTheAddressOfItsDependency(t *testing.T) {
@@ -203,7 +204,7 @@ func TestStopDelayPassesWhileTheNextPackageIsFetched(t *testing.T) {
 		withOtherApps(t, func(r *rig, others *otherApps) {
 			web := copyOf("web", 0)
 			others.withdrawn = c.withdrawn
-			delay := func(a *topology.Assignment) { a.Spec.Stop.Delay = intent.Second }
+			delay := func(a *state.Assignment) { a.Spec.Stop.Delay = intent.Second }
 			r.set(assign("web", 0, 5, delay))
 			pass(time.Minute)
 			old := r.pids()[web]

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
@@ -28,12 +29,12 @@ func TestRestartsAndRenewalsContinueOnAHungDisk(t *testing.T) {
 			r := newRig(t) // in real time: blocked I/O would stop a bubble's clock
 			r.boot()
 			defer func() { r.kill() }()
-			lease := func(app string) topology.HeldLease {
-				return topology.HeldLease{App: app, Token: 7, Boot: r.bootID, Hold: 10 * time.Second, Fence: 3 * time.Second}
+			lease := func(app string) state.HeldLease {
+				return state.HeldLease{App: app, Token: 7, Boot: r.bootID, Hold: 10 * time.Second, Fence: 3 * time.Second}
 			}
-			r.m.Set(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{
-				assign("web", 0, 5), assign("web", 1, 6), assign("db", 0, 7, func(a *topology.Assignment) { a.Spec.Singleton = true }),
-			}, Leases: []topology.HeldLease{lease("db"), lease("gone")}})
+			r.m.Set(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []state.Assignment{
+				assign("web", 0, 5), assign("web", 1, 6), assign("db", 0, 7, func(a *state.Assignment) { a.Spec.Singleton = true }),
+			}, Leases: []state.HeldLease{lease("db"), lease("gone")}})
 			waittest.Until(t, "web/0 runs", func() bool { return r.startsOf(copyOf("web", 0)) == 1 })
 
 			release := hang(t, filepath.Join(r.cfg.Dir, c.file+".new"))

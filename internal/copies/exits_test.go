@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
@@ -36,7 +36,7 @@ func TestJobExitsWithoutAnAgentAreRecovered(t *testing.T) {
 				c.end(r.host)
 				for range 3 {
 					r.boot()
-					r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{assign("job", 0, 7, once)}})
+					r.m.Resume(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []state.Assignment{assign("job", 0, 7, once)}})
 					synctest.Wait()
 					if n := r.startsOf(job); n > c.starts {
 						t.Fatalf("%d starts", n)
@@ -76,13 +76,13 @@ func TestExitsOfUnassignedJobsAreDiscarded(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		job, fetched := copyOf("job", 0), copyOf("fetched", 0)
 		r.stock("sha256:a", packages.State{Ready: true, Dir: "/a"})
-		both := []topology.Assignment{assign("job", 0, 7, once), assign("fetched", 0, 7, once, artifact("sha256:a"))}
+		both := []state.Assignment{assign("job", 0, 7, once), assign("fetched", 0, 7, once, artifact("sha256:a"))}
 		r.set(both...)
 		r.kill()
 		r.host.Exit(job, 0)
 		r.host.Exit(fetched, 0)
 		r.boot()
-		r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100})
+		r.m.Resume(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100})
 		synctest.Wait()
 		if left := r.host.Ends(); len(left) != 2 {
 			t.Fatalf("kept %v: want both, before anything is certain", left)

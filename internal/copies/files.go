@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
@@ -34,7 +34,7 @@ func (c *Config) appFilesDir(id workload.CopyID) appfiles.FilesDir {
 
 // sourceDownloadState returns the download state of the artifact that a file or volume has as its source.
 func (c *Config) sourceDownloadState(digest string) packages.State {
-	return c.Packages.Get(topology.Package{Artifact: digest}.Run())
+	return c.Packages.Get(state.Package{Artifact: digest}.Run())
 }
 
 // packageDownloadState returns the download state of the artifact or image that a copy runs. The state is ready only once

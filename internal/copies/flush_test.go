@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -13,12 +14,12 @@ import (
 // A new agent flushes the volumes of a copy before it reports the copy's end.
 func TestVolumesAreFlushedBeforeAnExitIsReported(t *testing.T) {
 	id := copyOf("db", 0)
-	data := func(a *topology.Assignment) { a.Data.ID = 5 }
+	data := func(a *state.Assignment) { a.Data.ID = 5 }
 	job, service := assign("db", 0, 7, data, once, artifact("sha256:a")), assign("db", 0, 7, data, artifact("sha256:a"))
 	halted := service
 	halted.Placement.Stopped = true
 	for name, c := range map[string]struct {
-		before, after topology.Assignment
+		before, after state.Assignment
 		adopted       bool
 	}{
 		"a job without an agent":          {before: job, after: job},

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -15,7 +16,7 @@ import (
 func TestTimeoutOfAJobSurvivesItsAgent(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		job := copyOf("job", 0)
-		a := assign("job", 0, 7, once, func(a *topology.Assignment) { a.Spec.Run.Timeout = intent.Hour })
+		a := assign("job", 0, 7, once, func(a *state.Assignment) { a.Spec.Run.Timeout = intent.Hour })
 		r.set(a)
 		for _, want := range []topology.CopyState{topology.CopyRunning, topology.CopyRunning, topology.CopyFailed, topology.CopyFailed} {
 			r.kill()

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -25,8 +25,8 @@ const fenceTimeout = 5 * time.Second
 // heldLeases are the leases of this host's singletons. Manager.mu guards every field
 // except saved.
 type heldLeases struct {
-	leases    map[string]topology.HeldLease // the leases in the current assignments, by app
-	deadlines map[string]time.Duration      // expiry of each current lease on the boot clock, by app
+	leases    map[string]state.HeldLease // the leases in the current assignments, by app
+	deadlines map[string]time.Duration   // expiry of each current lease on the boot clock, by app
 	// releasedTokens is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
 	// It is saved before it is reported, because the leader may then give the app to another host.
 	releasedTokens map[string]uint64
@@ -37,7 +37,7 @@ type heldLeases struct {
 
 func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
 	held := heldLeases{
-		leases:    map[string]topology.HeldLease{},
+		leases:    map[string]state.HeldLease{},
 		deadlines: map[string]time.Duration{}, releasedTokens: map[string]uint64{},
 	}
 	// Losing the file is safe: a leader does not renew a lease that it has given to another
@@ -52,10 +52,10 @@ func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
 
 // replace takes over the singletons' leases from new assignments. Leases of floating IP addresses are skipped; see
 // internal/network/floating for those.
-func (h *heldLeases) replace(held []topology.HeldLease) {
-	next := make(map[string]topology.HeldLease, len(held))
+func (h *heldLeases) replace(held []state.HeldLease) {
+	next := make(map[string]state.HeldLease, len(held))
 	for _, l := range held {
-		if topology.IsAddress(l.App) {
+		if state.IsAddress(l.App) {
 			continue
 		}
 		next[l.App] = l
@@ -72,18 +72,18 @@ func (h *heldLeases) replace(held []topology.HeldLease) {
 }
 
 // validLease returns the lease of an app, and reports whether this host may still run the app under it in this boot.
-func (h *heldLeases) validLease(app, boot string) (topology.HeldLease, bool) {
+func (h *heldLeases) validLease(app, boot string) (state.HeldLease, bool) {
 	l, ok := h.leases[app]
 	return l, ok && boot != "" && l.Boot == boot && l.Token > h.releasedTokens[app]
 }
 
 // Leases returns the leases that this host must renew: those of copies that should run or
 // have not stopped yet.
-func (m *Manager) Leases() []topology.HeldLease {
+func (m *Manager) Leases() []state.HeldLease {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var list []topology.HeldLease
+	var list []state.HeldLease
 	for _, app := range slices.Sorted(maps.Keys(m.leases.leases)) {
 		if l, ok := m.leases.validLease(app, boot); ok && (m.wantsSingleton(app) || m.hasCopyUnderLease(l)) {
 			list = append(list, l)
@@ -109,11 +109,11 @@ func (m *Manager) LeaseTimeRemaining() map[string]time.Duration {
 
 // ReleaseUnusedLeases returns the leases of this host under which no copy runs or will run, so that the leader may give them to other
 // hosts at once.
-func (m *Manager) ReleaseUnusedLeases() []topology.LeaseRef {
+func (m *Manager) ReleaseUnusedLeases() []state.LeaseRef {
 	m.diskMu.Lock()
 	defer m.diskMu.Unlock()
 	list, releasedTokens := m.markUnusedLeasesReleased()
-	unsaved := func(l topology.LeaseRef) bool {
+	unsaved := func(l state.LeaseRef) bool {
 		return releasedTokens[l.App] >= l.Token && m.leases.savedTokens[l.App] < l.Token
 	}
 	if slices.ContainsFunc(list, unsaved) {
@@ -129,7 +129,7 @@ func (m *Manager) ReleaseUnusedLeases() []topology.LeaseRef {
 // markUnusedLeasesReleased marks the leases that no copy needs as released, in memory. It returns the leases to hand back to the
 // leader, and the highest released token of each app, for the caller to save. It forgets the tokens of leases that are no
 // longer assigned, since a token is never granted again.
-func (m *Manager) markUnusedLeasesReleased() (released []topology.LeaseRef, releasedTokenByApp map[string]uint64) {
+func (m *Manager) markUnusedLeasesReleased() (released []state.LeaseRef, releasedTokenByApp map[string]uint64) {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -145,7 +145,7 @@ func (m *Manager) markUnusedLeasesReleased() (released []topology.LeaseRef, rele
 		if good {
 			m.leases.releasedTokens[app] = l.Token
 		}
-		released = append(released, topology.LeaseRef{App: app, Token: l.Token})
+		released = append(released, state.LeaseRef{App: app, Token: l.Token})
 	}
 
 	maps.DeleteFunc(m.leases.releasedTokens, func(app string, token uint64) bool {
@@ -171,7 +171,7 @@ func (m *Manager) wantsSingleton(app string) bool {
 
 // hasCopyUnderLease reports whether a copy runs or is starting under a lease. It is called with mu
 // held.
-func (m *Manager) hasCopyUnderLease(l topology.HeldLease) bool {
+func (m *Manager) hasCopyUnderLease(l state.HeldLease) bool {
 	for id, r := range m.runners {
 		if id.App == l.App && r.lease.token == l.Token && r.lease.token != 0 {
 			return true

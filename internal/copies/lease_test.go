@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -25,11 +26,11 @@ func leased(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 // give assigns the singleton db and its lease to the Manager. Token 0 means no lease.
-func (r *rig) give(token, generation uint64, edit ...func(*topology.Assignment)) {
-	edit = append(edit, func(a *topology.Assignment) { a.Spec.Singleton = true })
-	s := topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{assign("db", 0, generation, edit...)}}
+func (r *rig) give(token, generation uint64, edit ...func(*state.Assignment)) {
+	edit = append(edit, func(a *state.Assignment) { a.Spec.Singleton = true })
+	s := state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []state.Assignment{assign("db", 0, generation, edit...)}}
 	if token != 0 {
-		s.Leases = []topology.HeldLease{{App: "db", Token: token, Boot: "boot", Hold: 10 * time.Second, Fence: 3 * time.Second}}
+		s.Leases = []state.HeldLease{{App: "db", Token: token, Boot: "boot", Hold: 10 * time.Second, Fence: 3 * time.Second}}
 	}
 	r.m.Set(s)
 	pass(time.Millisecond)
@@ -56,7 +57,7 @@ func (r *rig) runs(want bool) workload.Instance {
 	return all[0]
 }
 
-func stopped(a *topology.Assignment) { a.Placement.Stopped = true }
+func stopped(a *state.Assignment) { a.Placement.Stopped = true }
 
 func TestSingletonRunsOnlyWithALease(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
@@ -191,7 +192,7 @@ func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 		pass(time.Second)
 		r.runs(false)
 		ended := r.m.ReleaseUnusedLeases()
-		if len(ended) != 1 || ended[0] != (topology.LeaseRef{App: "db", Token: 7}) || len(r.m.Leases()) > 0 {
+		if len(ended) != 1 || ended[0] != (state.LeaseRef{App: "db", Token: 7}) || len(r.m.Leases()) > 0 {
 			t.Fatalf("ended %+v, still renews %+v", ended, r.m.Leases())
 		}
 		for range 2 {
@@ -216,7 +217,7 @@ func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 // A stop may take the whole grace, longer than a lease: it is renewed meanwhile.
 func TestLeaseIsRenewedDuringAGracefulStop(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
-		long := func(a *topology.Assignment) {
+		long := func(a *state.Assignment) {
 			a.Spec.Run.Command = []string{"stubborn"}
 			a.Spec.Stop.Grace = 30_000_000_000
 		}
@@ -341,10 +342,10 @@ func TestSingletonAwaitingRestartIsNotAdoptedAsAnotherAppsCopy(t *testing.T) {
 		r.kill()
 		r.cfg.Driver = waiting{workloadtest.NewMemory(r.host)}
 		r.boot()
-		db := assign("db", 0, 7, func(a *topology.Assignment) { a.Spec.Singleton = true })
-		r.m.Resume(topology.HostAssignments{
-			MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{assign("a", 0, 5), db, assign("web", 0, 6)},
-			Leases: []topology.HeldLease{{App: "db", Token: 7, Boot: "boot", Hold: 10 * time.Second, Fence: 3 * time.Second}},
+		db := assign("db", 0, 7, func(a *state.Assignment) { a.Spec.Singleton = true })
+		r.m.Resume(state.HostAssignments{
+			MeshID: "m", Host: "h1", Index: 100, Assignments: []state.Assignment{assign("a", 0, 5), db, assign("web", 0, 6)},
+			Leases: []state.HeldLease{{App: "db", Token: 7, Boot: "boot", Hold: 10 * time.Second, Fence: 3 * time.Second}},
 		})
 		pass(time.Second)
 		if pids := r.pids(); len(pids) != 1 || pids[copyOf("db", 0)] == 0 || len(r.m.Reports()) != 1 {

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -46,7 +46,7 @@ type Config struct {
 	Clear func(ctx context.Context, id workload.CopyID, created uint64) error
 	// Data puts the data that the mesh has assigned to a copy into the copy's directory. It is called before every start,
 	// except an immediate restart on unchanged data. Optional.
-	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
+	Data func(ctx context.Context, id workload.CopyID, want state.Data) error
 	// EndOneOff asks the leader to end a one-off command of this host. It is needed only if there are one-offs.
 	EndOneOff func(ctx context.Context, id uint64) error
 	// Flush makes the files of a copy with volumes durable. Optional.
@@ -110,7 +110,7 @@ func (c *Config) validate() error {
 		c.Clear = func(context.Context, workload.CopyID, uint64) error { return nil }
 	}
 	if c.Data == nil {
-		c.Data = func(context.Context, workload.CopyID, topology.Data) error { return nil }
+		c.Data = func(context.Context, workload.CopyID, state.Data) error { return nil }
 	}
 	if c.Volumes == nil {
 		c.Volumes = noVolumes{}

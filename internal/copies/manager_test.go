@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -47,7 +48,7 @@ func TestAKilledCopyRunsAgainAtOnce(t *testing.T) {
 
 func TestARestartOfTheAgentRestartsNoCopy(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		slice := []topology.Assignment{assign("web", 0, 5), assign("web", 1, 6), assign("db", 0, 7), assign("gone", 0, 8)}
+		slice := []state.Assignment{assign("web", 0, 5), assign("web", 1, 6), assign("db", 0, 7), assign("gone", 0, 8)}
 		r.set(slice...)
 		pass(time.Minute)
 		r.host.Kill(copyOf("web", 1), syscall.SIGKILL)
@@ -110,7 +111,7 @@ func TestANewVersionIsReplacedStopFirst(t *testing.T) {
 // none of the others.
 func TestSlowCopiesDelayNoOther(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		var slow []topology.Assignment
+		var slow []state.Assignment
 		for n := range 10 {
 			slow = append(slow, assign("slow", n, 1, command("stubborn")))
 		}
@@ -259,7 +260,7 @@ func TestNoCopyStartsIfExistingProcessesCannotBeAdopted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Set(topology.HostAssignments{Index: 100, Assignments: []topology.Assignment{assign("web", 0, 1)}})
+	m.Set(state.HostAssignments{Index: 100, Assignments: []state.Assignment{assign("web", 0, 1)}})
 	if err := m.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "disk is gone") || len(r.host.Starts()) != 0 {
 		t.Fatalf("%v, %d starts", err, len(r.host.Starts()))
 	}
@@ -307,9 +308,9 @@ func TestRandomAssignmentsExitsAndRestartsConverge(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
 			r.boot()
-			placed, gen := map[int]topology.Assignment{}, uint64(1)
+			placed, gen := map[int]state.Assignment{}, uint64(1)
 			flush := func() {
-				var as []topology.Assignment
+				var as []state.Assignment
 				for _, a := range placed {
 					as = append(as, a)
 				}
@@ -363,14 +364,14 @@ func TestRandomAssignmentsExitsAndRestartsConverge(t *testing.T) {
 
 func TestRestartedAgentStartsNoCopyUntilSavedAssignmentsAreConfirmed(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		slice := []topology.Assignment{assign("web", 0, 5), assign("web", 1, 6)}
+		slice := []state.Assignment{assign("web", 0, 5), assign("web", 1, 6)}
 		r.set(slice...)
 		pass(time.Minute)
 		r.kill()
 		r.host.Kill(copyOf("web", 1), syscall.SIGKILL) // while no agent runs
 		before := r.pids()
 		r.boot()
-		r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: slice})
+		r.m.Resume(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: slice})
 		pass(time.Minute)
 		if !maps.Equal(before, r.pids()) {
 			t.Fatalf("an unconfirmed slice started a copy: %v became %v", before, r.pids())

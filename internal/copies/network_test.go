@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -29,8 +30,8 @@ func (o *otherApps) setBlock(block string) {
 	o.set("", "")
 }
 
-func network(kind string) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Spec.Run.Image, a.Spec.Run.Network = "web:1", kind }
+func network(kind string) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Spec.Run.Image, a.Spec.Run.Network = "web:1", kind }
 }
 
 // netOf returns the network in which a copy runs, which its report must show too.
@@ -84,9 +85,9 @@ func TestACopyKeepsItsNetworkOverRestarts(t *testing.T) {
 // The block has one address, so the second copy starts only if the first has given it back.
 func TestStoppedCopyReleasesItsIPAddress(t *testing.T) {
 	own := network(intent.NetworkOwn)
-	for name, next := range map[string][]topology.Assignment{
+	for name, next := range map[string][]state.Assignment{
 		"delete": nil,
-		"stop":   {assign("web", 0, 5, own, func(a *topology.Assignment) { a.Placement.Stopped = true })},
+		"stop":   {assign("web", 0, 5, own, func(a *state.Assignment) { a.Placement.Stopped = true })},
 		"fail":   {assign("web", 0, 6, own, version("v2"), command("${port.missing}"))},
 		"host":   {assign("web", 0, 6, network(intent.NetworkHost), version("v2"))},
 		"none":   {assign("web", 0, 6, network(intent.NetworkNone), version("v2"))},
@@ -121,7 +122,7 @@ func TestAppCanJoinAnotherAppsNetworkNamespace(t *testing.T) {
 	withOtherApps(t, func(r *rig, others *otherApps) {
 		vpn, side := copyOf("vpn", 0), copyOf("side", 0)
 		own, guest := network(intent.NetworkOwn), assign("side", 0, 5, network("app:vpn"))
-		stopped := func(a *topology.Assignment) { a.Placement.Stopped = true }
+		stopped := func(a *state.Assignment) { a.Placement.Stopped = true }
 		others.setBlock("10.198.1.0/30") // one address: a second network would have to wait for the first to go
 		r.set(guest)
 		if pass(time.Minute); !strings.Contains(r.report(side).Why, "waits for a copy of app vpn on this host") {

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
@@ -71,7 +71,7 @@ func TestAdoptedCopyIsNeverReportedWithoutItsPIDDuringAgentStart(t *testing.T) {
 func TestCopiesOnAMovedDataDirRestartOneByOne(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		ready := check(intent.Check{Type: intent.CheckExec, Command: []string{"environ"}, Every: intent.Second, Grace: intent.Minute})
-		slice := topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{
+		slice := state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []state.Assignment{
 			assign("web", 0, 5, ready), assign("web", 1, 6, ready), assign("db", 0, 7), assign("job", 0, 8, once),
 		}}
 		r.m.Set(slice)
@@ -127,7 +127,7 @@ func TestUnknownCopiesStopAfterAMeshRestore(t *testing.T) {
 		web := r.pids()[copyOf("web", 0)]
 		r.kill()
 		r.boot()
-		r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 50, Assignments: []topology.Assignment{assign("web", 0, 5)}})
+		r.m.Resume(state.HostAssignments{MeshID: "m", Host: "h1", Index: 50, Assignments: []state.Assignment{assign("web", 0, 5)}})
 		r.m.StartWithoutLeader()
 		pass(time.Minute)
 		if len(r.pids()) != 2 {

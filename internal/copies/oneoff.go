@@ -9,14 +9,14 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
-// OneOff is a user's request to run a one-off command that the leader has assigned to this host; see topology.OneOff.
+// OneOff is a user's request to run a one-off command that the leader has assigned to this host; see state.OneOff.
 type OneOff struct {
 	ID         uint64
 	App        string
@@ -41,7 +41,7 @@ var errOneOffEnded = errors.New("the mesh has ended the command, because its app
 
 // assignedOneOff is a one-off command that the assignments allow on this host. Manager.mu guards it.
 type assignedOneOff struct {
-	assignment topology.Assignment
+	assignment state.Assignment
 	noRoot     bool
 	due        time.Time               // when to ask the leader to end the one-off, if its command is not running
 	claimed    bool                    // a request has used this assignment, which allows only one command
@@ -73,9 +73,9 @@ func (m *Manager) oneOffStarts(ids ...workload.CopyID) (n uint64) {
 
 // setOneOffs updates the list of ad-hoc user commands that the leader allows on this host. It cancels running commands that
 // are no longer listed. The caller holds mu.
-func (m *Manager) setOneOffs(s topology.HostAssignments) {
+func (m *Manager) setOneOffs(s state.HostAssignments) {
 	for id, o := range m.oneOffs {
-		if !slices.ContainsFunc(s.OneOffs, func(assigned topology.OneOffOrder) bool { return assigned.ID == id }) {
+		if !slices.ContainsFunc(s.OneOffs, func(assigned state.OneOffOrder) bool { return assigned.ID == id }) {
 			if delete(m.oneOffs, id); o.cancel != nil {
 				o.cancel(errOneOffEnded)
 			}

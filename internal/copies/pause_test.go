@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -109,12 +110,12 @@ func TestPauseCoversOneOffCommands(t *testing.T) {
 		defer r.kill()
 
 		db := copyOf("db", 0)
-		borrower := assign("backup", 0, 1, func(a *topology.Assignment) {
+		borrower := assign("backup", 0, 1, func(a *state.Assignment) {
 			a.Spec.Volumes = map[string]intent.Volume{"data": {From: "db"}}
-			a.Borrowed = []topology.Borrowed{{Volume: "data", Lender: topology.CopyKey(db), Data: topology.Data{ID: 1}}}
+			a.Borrowed = []state.Borrowed{{Volume: "data", Lender: topology.CopyKey(db), Data: state.Data{ID: 1}}}
 		})
-		orders := []topology.OneOffOrder{{ID: 1, Assignment: assign("db", 0, 1)}, {ID: 2, Assignment: borrower}}
-		r.m.Set(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, OneOffs: orders})
+		orders := []state.OneOffOrder{{ID: 1, Assignment: assign("db", 0, 1)}, {ID: 2, Assignment: borrower}}
+		r.m.Set(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, OneOffs: orders})
 		synctest.Wait()
 
 		for _, order := range orders {

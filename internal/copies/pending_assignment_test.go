@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 )
@@ -82,7 +83,7 @@ func TestStoppingACopyDoesNotWaitForItsPackageDownload(t *testing.T) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
 		r.stock("sha256:new", coming)
-		stopped := func(a *topology.Assignment) { a.Placement.Stopped = true }
+		stopped := func(a *state.Assignment) { a.Placement.Stopped = true }
 		r.set(assign("web", 0, 2, artifact("sha256:new"), version("v2"), stopped))
 		pass(time.Second)
 		if rep := r.report(web); rep.State != topology.CopyStopped || len(r.pids()) != 0 {
@@ -109,7 +110,7 @@ func TestAdoptedCopyKeepsRunningDuringAPackageFetch(t *testing.T) {
 		old, next := assign("web", 0, 1, artifact("sha256:old")), assign("web", 0, 2, artifact("sha256:new"), version("v2"))
 		r.set(old)
 		pid := r.pids()[web]
-		for _, as := range []topology.Assignment{old, next} {
+		for _, as := range []state.Assignment{old, next} {
 			r.stock("sha256:old", packages.State{Why: "it is looked for"})
 			r.stock("sha256:new", coming)
 			r.kill()
@@ -134,7 +135,7 @@ func TestRestartWaitsForAMissingPackage(t *testing.T) {
 		web := copyOf("web", 0)
 		r.stock("sha256:new", arrived)
 		r.set(assign("web", 0, 1, artifact("sha256:new")))
-		r.set(assign("web", 0, 1, artifact("sha256:new"), func(a *topology.Assignment) { a.Placement.Stopped = true }))
+		r.set(assign("web", 0, 1, artifact("sha256:new"), func(a *state.Assignment) { a.Placement.Stopped = true }))
 		pass(time.Second)
 		r.set(assign("web", 0, 2, artifact("sha256:new")))
 		r.stock("sha256:new", coming)

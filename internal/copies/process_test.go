@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -66,7 +67,7 @@ func TestManagerSupervisesRealProcesses(t *testing.T) {
 	d := open()
 	r.boot()
 	web, bad := copyOf("web", 0), copyOf("bad", 0)
-	slice := topology.HostAssignments{Index: 100, Assignments: []topology.Assignment{
+	slice := state.HostAssignments{Index: 100, Assignments: []state.Assignment{
 		assign("web", 0, 1, command("/bin/sh", "-c", `echo ok >"$STATE_DIR/up"; exec sleep 1000`),
 			check(intent.Check{Type: intent.CheckExec, Command: []string{"/bin/sh", "-c", `test -e "$STATE_DIR/up"`}})),
 		assign("bad", 0, 2, command("/no/such/program")),
@@ -104,7 +105,7 @@ func TestManagerSupervisesRealProcesses(t *testing.T) {
 	if rep := r.await(web, "adopted", ready); rep.Pid != second.Pid || rep.Restarts != 1 {
 		t.Errorf("adopted as %+v, was %+v", rep, second)
 	}
-	r.m.Set(topology.HostAssignments{Index: 100})
+	r.m.Set(state.HostAssignments{Index: 100})
 	for late := time.After(waittest.Timeout); len(r.m.Reports()) > 0; {
 		select {
 		case <-r.m.Changed():

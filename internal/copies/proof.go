@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -34,9 +34,9 @@ const (
 
 // RestoreTest is a request to test a backup. An isolated, temporary copy of the app runs on the restored data.
 type RestoreTest struct {
-	Assignment topology.Assignment // assignment of the real copy whose backup is tested
-	Command    []string            // verification command, run after the checks pass; may be nil
-	NoRoot     bool                // the mesh has image_root=off
+	Assignment state.Assignment // assignment of the real copy whose backup is tested
+	Command    []string         // verification command, run after the checks pass; may be nil
+	NoRoot     bool             // the mesh has image_root=off
 	// CommandOnly runs Command in the place of the app, with a restored dump as its standard input.
 	CommandOnly bool
 
@@ -145,7 +145,7 @@ func (m *Manager) releaseProofCopy(id workload.CopyID) {
 
 // proofAssignment derives the assignment for a proof from that of the real copy. The scratch copy gets no network and
 // no lease, and can only read the host paths that it mounts.
-func proofAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
+func proofAssignment(a state.Assignment, id workload.CopyID) state.Assignment {
 	app := &a.Spec
 	app.Singleton, app.Restart.Never, app.Run.Network = false, false, intent.NetworkNone
 	app.Run.Sysctls = nil // sysctls may name network interfaces that do not exist in a proof

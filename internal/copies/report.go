@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -20,7 +21,7 @@ import (
 // start. Readiness statistics cover only the time since the agent started. The fields UnreadyFor, DataBytes and DataWritten
 // are left zero; the agent fills them in later.
 type CopyReport struct {
-	topology.CopyObs
+	state.CopyObs
 
 	ID        workload.CopyID
 	Token     uint64                 // token of the lease that the process runs under
@@ -120,12 +121,12 @@ func (m *Manager) notifyChanged() {
 
 func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyReport {
 	rep := CopyReport{
-		CopyObs: topology.CopyObs{
+		CopyObs: state.CopyObs{
 			Version: s.version, Generation: s.st.Generation,
 			State: topology.CopyState(s.st.State), Ready: s.st.Ready,
 			Failed: s.st.Failed, SlowStart: s.st.SlowStart, Done: s.st.Completed, Why: s.st.Why, Restarts: max(s.st.Starts-1, 0),
 			GaveUp: s.st.GaveUp, Spared: s.st.Spared, BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
-			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: topology.SelectionOf(s.st.Selected...),
+			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: state.SelectionOf(s.st.Selected...),
 		},
 		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects,
 		Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,

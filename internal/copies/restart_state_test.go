@@ -9,12 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
 )
 
-func once(a *topology.Assignment) { a.Spec.Once = true }
+func once(a *state.Assignment) { a.Spec.Once = true }
 
 // A one-shot whose success the mesh has not recorded yet is not run again after a restart of the
 // agent or a reboot.
@@ -143,7 +144,7 @@ func TestDamagedSupervisionStateIsDiscarded(t *testing.T) {
 
 // A job with restart.limit = 0 starts once in a run, whether it fails or its host goes down.
 func TestJobWithoutRetriesStartsOnce(t *testing.T) {
-	never := func(a *topology.Assignment) { a.Spec.Once, a.Spec.Restart.Never = true, true }
+	never := func(a *state.Assignment) { a.Spec.Once, a.Spec.Restart.Never = true, true }
 	bubble(t, func(t *testing.T, r *rig) {
 		job := copyOf("job", 0)
 		check := func(generation uint64, starts int, why string) {

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -131,13 +131,13 @@ func (r *rig) stock(artifact string, st packages.State) {
 	synctest.Wait()
 }
 
-func artifact(name string) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Spec.Run.Artifact = name }
+func artifact(name string) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Spec.Run.Artifact = name }
 }
 
 // set gives the Manager assignments and waits until the bubble is idle.
-func (r *rig) set(as ...topology.Assignment) {
-	r.m.Set(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: as})
+func (r *rig) set(as ...state.Assignment) {
+	r.m.Set(state.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: as})
 	synctest.Wait()
 }
 
@@ -147,9 +147,9 @@ func pass(d time.Duration) {
 }
 
 // assign places copy n of an app that sleeps, as edit makes it.
-func assign(app string, n int, generation uint64, edit ...func(*topology.Assignment)) topology.Assignment {
-	a := topology.Assignment{
-		Placement: topology.Placement{App: app, N: n, Host: "h1", Version: "v1", Generation: generation},
+func assign(app string, n int, generation uint64, edit ...func(*state.Assignment)) state.Assignment {
+	a := state.Assignment{
+		Placement: state.Placement{App: app, N: n, Host: "h1", Version: "v1", Generation: generation},
 		Spec:      intent.App{Name: app, Run: intent.Run{Command: []string{"sleep"}}},
 	}
 	for _, f := range edit {
@@ -159,16 +159,16 @@ func assign(app string, n int, generation uint64, edit ...func(*topology.Assignm
 	return a
 }
 
-func command(argv ...string) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Spec.Run.Command = argv }
+func command(argv ...string) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Spec.Run.Command = argv }
 }
 
-func version(v string) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Placement.Version = v }
+func version(v string) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Placement.Version = v }
 }
 
-func port(name string, number int, static bool) func(*topology.Assignment) {
-	return func(a *topology.Assignment) {
+func port(name string, number int, static bool) func(*state.Assignment) {
+	return func(a *state.Assignment) {
 		p := intent.Port{}
 		if static {
 			p.Static = number
@@ -178,8 +178,8 @@ func port(name string, number int, static bool) func(*topology.Assignment) {
 	}
 }
 
-func check(c intent.Check) func(*topology.Assignment) {
-	return func(a *topology.Assignment) { a.Spec.Checks = append(a.Spec.Checks, c) }
+func check(c intent.Check) func(*state.Assignment) {
+	return func(a *state.Assignment) { a.Spec.Checks = append(a.Spec.Checks, c) }
 }
 
 func copyOf(app string, n int) workload.CopyID { return workload.CopyID{App: app, N: n} }

@@ -1,7 +1,7 @@
 package copies
 
 import (
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
@@ -45,7 +45,7 @@ func (f *scratchFiles) prepareStart(a *copyAssignment, crashLoop bool) (err erro
 
 	// A generation is a Raft index. A recovery of the mesh can lose an app, and its files are wanted when it is declared again.
 	ran := f.owner.Generation
-	next.NewApp = ran != 0 && ran < a.created && topology.RecoveryCountInLogIndex(ran) == topology.RecoveryCountInLogIndex(a.created)
+	next.NewApp = ran != 0 && ran < a.created && state.RecoveryCountInLogIndex(ran) == state.RecoveryCountInLogIndex(a.created)
 	switch cause := f.owner.DropCause(next); {
 	case cause == "":
 		return nil
@@ -128,7 +128,7 @@ func (c *Config) deleteScratchFiles(d scratch.Dropped) error {
 	}
 	if u := d.Measure(); u.Files > 0 || u.More {
 		_, announce := c.Emit(Event{Type: string(workload.NoteScratchDropped), Copy: d.Copy, Data: events.AppScratchDropped{
-			Cause: string(d.Cause), Bytes: u.Bytes, More: u.More, Dir: topology.Clip(u.Dir),
+			Cause: string(d.Cause), Bytes: u.Bytes, More: u.More, Dir: state.Clip(u.Dir),
 		}})
 		announce()
 	}

@@ -12,7 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -49,7 +49,7 @@ func (f *placeholderFiller) secretsDir() (string, error) {
 // secretValue returns the value of the secret that the app declares under name, or nil while the host does not have it.
 func (f *placeholderFiller) secretValue(name string) ([]byte, error) {
 	use := f.assignment.app.Secrets[name]
-	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
+	return f.cfg.Secrets.Get(state.StoredSecret(name, use), use.Version)
 }
 
 // fillSecrets adds the values of the app's secrets to the copy's spec. If one has not arrived yet, it records that the copy
@@ -74,7 +74,7 @@ func (f *placeholderFiller) fillSecrets() {
 		case err != nil:
 			assigned.unfilledReason, assigned.secretLost = err.Error(), true
 		case value == nil:
-			assigned.unfilledReason = cmp.Or(assigned.unfilledReason, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
+			assigned.unfilledReason = cmp.Or(assigned.unfilledReason, fmt.Sprintf("waits for secret %s v%d from a voter", state.StoredSecret(name, use), use.Version))
 		case use.Env != "" && !isValidEnvValue(value):
 			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file",
 				name, use.Version, use.Env, intent.MaxWord))

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
@@ -25,11 +25,11 @@ type volumeSeed struct {
 
 // volumeSeedsOf lists the volumes of a copy that need initial content, an owner or a mode. That includes shared volumes that
 // belong to other apps.
-func volumeSeedsOf(a topology.Assignment) (list []volumeSeed) {
+func volumeSeedsOf(a state.Assignment) (list []volumeSeed) {
 	for _, name := range slices.Sorted(maps.Keys(a.Spec.Volumes)) {
 		v := a.Spec.Volumes[name]
 		s := volumeSeed{name, v.Source, v.Owner, v.Mode, workload.CopyID(a.Placement.Key()), a.Spec.VolumeDir(name)}
-		if i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+		if i := slices.IndexFunc(a.Borrowed, func(b state.Borrowed) bool { return b.Volume == name }); i >= 0 {
 			b := a.Borrowed[i]
 			s = volumeSeed{name, b.Source, b.Owner, b.Mode, workload.CopyID(b.Lender), b.Dir}
 		}

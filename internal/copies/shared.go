@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -59,7 +60,7 @@ func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []wor
 			continue
 		}
 		owner, dir := r.id.ParentCopy(), assigned.app.VolumeDir(name)
-		if i := slices.IndexFunc(assigned.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+		if i := slices.IndexFunc(assigned.borrowed, func(b state.Borrowed) bool { return b.Volume == name }); i >= 0 {
 			owner, dir = workload.CopyID(assigned.borrowed[i].Lender), assigned.borrowed[i].Dir
 		} else if v.From != "" {
 			return nil, fmt.Errorf("mount volume %s: the leader has not named its data", name)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -20,10 +21,10 @@ type anyVolumes struct{ noVolumes }
 func (anyVolumes) Share(context.Context, workload.CopyID, string, string, bool) error { return nil }
 
 // borrows mounts the volume of web/0, whose data has a number.
-func borrows(data uint64, readOnly bool) func(*topology.Assignment) {
-	return func(a *topology.Assignment) {
+func borrows(data uint64, readOnly bool) func(*state.Assignment) {
+	return func(a *state.Assignment) {
 		a.Spec.Volumes = map[string]intent.Volume{"up": {Path: "/up", From: "web", ReadOnly: readOnly}}
-		a.Borrowed = []topology.Borrowed{{Volume: "up", Lender: topology.CopyKey{App: "web"}, Dir: "volumes/up", Data: topology.Data{ID: data}}}
+		a.Borrowed = []state.Borrowed{{Volume: "up", Lender: topology.CopyKey{App: "web"}, Dir: "volumes/up", Data: state.Data{ID: data}}}
 	}
 }
 
@@ -39,7 +40,7 @@ func TestWriterToASharedVolumeWaitsForItsDataAndPausesWithItsOwner(t *testing.T)
 		if why := r.report(worker).Why; r.startsOf(worker) > 0 || !strings.Contains(why, "waits for the data of web/0") {
 			t.Fatalf("without the data: %d starts, %q", r.startsOf(worker), why)
 		}
-		both := []topology.Assignment{assign("worker", 0, 1, borrows(7, false)), assign("reader", 0, 1, borrows(7, true))}
+		both := []state.Assignment{assign("worker", 0, 1, borrows(7, false)), assign("reader", 0, 1, borrows(7, true))}
 		r.set(both...)
 		pass(time.Second)
 		resume := r.pause(web, time.Minute)

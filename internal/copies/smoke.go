@@ -3,7 +3,7 @@ package copies
 import (
 	"context"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -15,7 +15,7 @@ const smokeTries = 3
 // smokeRun is the state of the latest requested run of a copy's smoke checks.
 type smokeRun struct {
 	id  uint64 // id of the request for this run; 0 if there was none
-	end topology.SmokeState
+	end state.SmokeState
 	why string
 }
 
@@ -48,8 +48,8 @@ func (c *healthChecker) runSmokeChecks(ctx context.Context, id uint64, checks []
 			result = c.runProbe(ctx, check)
 		}
 		if result.Outcome != workload.Passed {
-			return smokeRun{id: id, end: topology.SmokeFailed, why: result.Why}
+			return smokeRun{id: id, end: state.SmokeFailed, why: result.Why}
 		}
 	}
-	return smokeRun{id: id, end: topology.SmokePassed}
+	return smokeRun{id: id, end: state.SmokePassed}
 }

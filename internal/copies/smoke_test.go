@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -16,9 +16,9 @@ import (
 func TestSmokeChecksRunOncePerRequest(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
-		asked := func(id uint64, argv ...string) topology.Assignment {
+		asked := func(id uint64, argv ...string) state.Assignment {
 			return assign("web", 0, 1, check(intent.Check{Type: intent.CheckSmoke, Command: argv, Timeout: intent.Second}),
-				func(a *topology.Assignment) { a.Smoke = id })
+				func(a *state.Assignment) { a.Smoke = id })
 		}
 		r.set(asked(0, "environ"))
 		pass(2 * time.Second)
@@ -27,17 +27,17 @@ func TestSmokeChecksRunOncePerRequest(t *testing.T) {
 		}
 		r.set(asked(7, "environ"))
 		pass(2 * time.Second)
-		if rep := r.report(web); rep.Smoke != 7 || rep.SmokeEnd != topology.SmokePassed {
+		if rep := r.report(web); rep.Smoke != 7 || rep.SmokeEnd != state.SmokePassed {
 			t.Errorf("a check that passes: %+v", rep)
 		}
 		r.set(asked(7, "nosuch"))
 		pass(2 * time.Second)
-		if rep := r.report(web); rep.SmokeEnd != topology.SmokePassed {
+		if rep := r.report(web); rep.SmokeEnd != state.SmokePassed {
 			t.Errorf("it was run again without being asked for: %+v", rep)
 		}
 		r.set(asked(9, "nosuch"))
 		pass(2 * time.Second)
-		if rep := r.report(web); rep.Smoke != 9 || rep.SmokeEnd != topology.SmokeFailed || rep.SmokeWhy == "" || rep.Restarts != 0 {
+		if rep := r.report(web); rep.Smoke != 9 || rep.SmokeEnd != state.SmokeFailed || rep.SmokeWhy == "" || rep.Restarts != 0 {
 			t.Errorf("a check that fails: %+v", rep)
 		}
 	})
@@ -111,7 +111,7 @@ func TestSmokeChecksEndWithTheirCopy(t *testing.T) {
 		r.cfg.Driver = d
 		r.boot()
 		r.set(assign("web", 0, 1, check(intent.Check{Type: intent.CheckSmoke, Command: []string{"sleep"}, Timeout: intent.Hour}),
-			func(a *topology.Assignment) { a.Smoke = 7 }))
+			func(a *state.Assignment) { a.Smoke = 7 }))
 		pass(time.Second)
 		if n := d.running.Load(); n != 1 {
 			t.Fatalf("%d smoke checks run", n)

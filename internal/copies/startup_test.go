@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -20,14 +20,14 @@ import (
 func TestSignalsDoNotReachBefore(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
-		a := assign("web", 0, 1, func(a *topology.Assignment) { a.Spec.Run.Before = workloadtest.Working(time.Minute) })
+		a := assign("web", 0, 1, func(a *state.Assignment) { a.Spec.Run.Before = workloadtest.Working(time.Minute) })
 		r.set(a)
 		pass(time.Second)
 		if err := r.m.Signal(t.Context(), web, syscall.SIGTERM, func() error { return nil }); !errors.Is(err, errBeforeRuns) {
 			t.Errorf("a rule's signal: %v", err)
 		}
 
-		a.Placement.Generation, a.Placement.Reload = 2, topology.Reload{Since: 1, Signal: 2}
+		a.Placement.Generation, a.Placement.Reload = 2, state.Reload{Since: 1, Signal: 2}
 		r.set(a)
 		pass(30 * time.Second)
 		if rep := r.report(web); rep.Ready || rep.Generation != 2 || r.startsOf(web) != 1 || r.host.Secret(web, "").Hangups != 0 {
@@ -51,15 +51,15 @@ func TestChecksSpareRealProgramsWhileTheyWork(t *testing.T) {
 	gates := filepath.Dir(r.cfg.Dir)
 	work := `until test -e ` + gates + `/go; do head -c 1000000 /dev/zero >/dev/null; sleep 0.1; done; `
 	const serve = `: >"$STATE_DIR/up"; exec sleep 1000`
-	strict := func(a *topology.Assignment) {
+	strict := func(a *state.Assignment) {
 		a.Spec.Update.Deadline = 3 * intent.Second
 		a.Spec.Checks = []intent.Check{{
 			Type: intent.CheckExec, Command: []string{"/bin/sh", "-c", `test -e "$STATE_DIR/up"`},
 			Grace: 2 * intent.Second, Every: intent.Second / 4, Timeout: 10 * intent.Second, Failures: 2,
 		}}
 	}
-	before := func(a *topology.Assignment) { a.Spec.Run.Before = []string{"/bin/sh", "-c", work} }
-	r.m.Set(topology.HostAssignments{Index: 100, Assignments: []topology.Assignment{
+	before := func(a *state.Assignment) { a.Spec.Run.Before = []string{"/bin/sh", "-c", work} }
+	r.m.Set(state.HostAssignments{Index: 100, Assignments: []state.Assignment{
 		assign("migrates", 0, 1, command("/bin/sh", "-c", serve), before, strict),
 		assign("unchecked", 0, 2, command("sleep", "1000"), before),
 		assign("recovers", 0, 3, command("/bin/sh", "-c", `: >"$STATE_DIR/log"; `+work+serve), strict),
@@ -83,6 +83,6 @@ func TestChecksSpareRealProgramsWhileTheyWork(t *testing.T) {
 		}
 	}
 
-	r.m.Set(topology.HostAssignments{Index: 101})
+	r.m.Set(state.HostAssignments{Index: 101})
 	waittest.Until(t, "all copies are gone", func() bool { return len(r.m.Reports()) == 0 })
 }

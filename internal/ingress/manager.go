@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
@@ -77,7 +77,7 @@ type Manager struct {
 	tableStore tableStore
 
 	mu       sync.Mutex
-	assigned topology.HostAssignments
+	assigned state.HostAssignments
 	ended    bool // End was called: the host is leaving its mesh
 	current  reportedIngressState
 	changed  chan struct{}
@@ -130,7 +130,7 @@ func New(cfg Config) *Manager {
 }
 
 // SetAssignments passes the host's current assignments to the Manager. It never blocks.
-func (m *Manager) SetAssignments(a topology.HostAssignments) {
+func (m *Manager) SetAssignments(a state.HostAssignments) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.assigned = a
@@ -232,7 +232,7 @@ func (m *Manager) reconcileIfAssigned() bool {
 
 // updateTableAndCertificates rebuilds the routing table and the certificates. It hands changes to the processes first, and then stores
 // the table on disk.
-func (m *Manager) updateTableAndCertificates(assigned *topology.IngressOrder, view names.View) {
+func (m *Manager) updateTableAndCertificates(assigned *state.IngressOrder, view names.View) {
 	previous, earlier := m.content, certificates(nil)
 	if previous.certificates != nil {
 		earlier = *previous.certificates
@@ -273,7 +273,7 @@ func (m *Manager) setProxyConfig(c proxyConfig) {
 // reconcileProxyProcesses starts the desired proxy process, and stops the old one once the new one accepts connections.
 // portConflictReason is non-empty if an app occupies an ingress port. It returns the current problem as a message for users,
 // or "".
-func (m *Manager) reconcileProxyProcesses(assigned *topology.IngressOrder, portConflictReason string) string {
+func (m *Manager) reconcileProxyProcesses(assigned *state.IngressOrder, portConflictReason string) string {
 	if len(m.cfg.Command) == 0 {
 		return "the ingress does not start: " + workload.ErrNoHelpers.Error()
 	}

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // unroutedRanges are the ranges that the internet does not route, besides those of netip.Addr.IsPrivate: the shared address
@@ -15,8 +15,8 @@ var unroutedRanges = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), n
 // publicAddrToReport returns the host's public IP address. "ganglion apply" needs it only to warn that a private route
 // without client restrictions is exposed to the internet. The lookup is slow on a host with many interfaces. So it runs once
 // when the ingress starts, and is repeated only while such a route exists.
-func (s reportedIngressState) publicAddrToReport(routes []topology.AppRoute, lookup func() netip.Addr) netip.Addr {
-	if !s.wanted || slices.ContainsFunc(routes, func(r topology.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
+func (s reportedIngressState) publicAddrToReport(routes []state.AppRoute, lookup func() netip.Addr) netip.Addr {
+	if !s.wanted || slices.ContainsFunc(routes, func(r state.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
 		return lookup()
 	}
 	return s.public

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -14,7 +14,7 @@ func TestPublicIPIsLookedUpAgainOnlyIfAPrivateRouteMayBeExposed(t *testing.T) {
 	for route, want := range map[intent.Route]netip.Addr{
 		{Name: "example.com"}: known, {Name: "a.lan", Clients: "10.0.0.0/8"}: known, {Name: "a.lan"}: found,
 	} {
-		routes := []topology.AppRoute{{Route: route}}
+		routes := []state.AppRoute{{Route: route}}
 		first, later := reportedIngressState{}.publicAddrToReport(routes, find), reportedIngressState{wanted: true, public: known}.publicAddrToReport(routes, find)
 		if first != found || later != want {
 			t.Errorf("%v: first %s, later %s", route, first, later)

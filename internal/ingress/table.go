@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
@@ -18,10 +18,10 @@ type ports [2]int
 // portKeys are the names of the two ports' settings in the ingress block.
 var portKeys = [...]string{"http_port", "https_port"}
 
-func portsOf(o *topology.IngressOrder) ports { return ports{o.Spec.HTTPPort, o.Spec.HTTPSPort} }
+func portsOf(o *state.IngressOrder) ports { return ports{o.Spec.HTTPPort, o.Spec.HTTPSPort} }
 
 // buildTable builds the proxy's routing table from the routes and the ready copies that this host can reach.
-func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
+func buildTable(o *state.IngressOrder, view names.View) proxy.Table {
 	t := proxy.Table{
 		HTTPPort: o.Spec.HTTPPort, HTTPSPort: cmp.Or(o.Spec.PublicPort, o.Spec.HTTPSPort), Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
 		HealthPath: o.Spec.HealthPath, DefaultCertificate: o.Spec.DefaultCertificate, ProxyProtocol: o.Spec.ProxyProtocol, AccessLog: o.Spec.AccessLog,
@@ -60,7 +60,7 @@ type certificates map[string][]byte
 
 // assignedCertificates returns the certificates that the leader has assigned to the ingress. A DNS name keeps its earlier
 // certificate until the new one has reached this host.
-func assignedCertificates(assigned *topology.IngressOrder, earlier certificates, getSecret func(name string, version int) ([]byte, error)) certificates {
+func assignedCertificates(assigned *state.IngressOrder, earlier certificates, getSecret func(name string, version int) ([]byte, error)) certificates {
 	out := certificates{}
 	for name, ref := range assigned.Certificates {
 		if value, _ := getSecret(ref.Name, ref.Version); value != nil { // treat an error like a value that has not arrived
@@ -75,9 +75,9 @@ func assignedCertificates(assigned *topology.IngressOrder, earlier certificates,
 // portConflict returns a message if an app on this host uses one of the ingress's ports, or "". The ingress must not wait
 // for such a port, or it would grab the port when the app restarts. The message does not name the app, because operators of
 // other apps see it.
-func portConflict(want ports, assigned []topology.Assignment, view names.View) string {
+func portConflict(want ports, assigned []state.Assignment, view names.View) string {
 	for i, port := range want {
-		static := func(a topology.Assignment) bool {
+		static := func(a state.Assignment) bool {
 			return a.Spec.Run.HostNetwork() && !a.Placement.Stopped &&
 				slices.ContainsFunc(slices.Collect(maps.Values(a.Spec.Ports)), func(p intent.Port) bool { return p.Static == port && p.TCP() })
 		}

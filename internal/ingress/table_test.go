@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
@@ -16,12 +17,12 @@ import (
 func TestProxyTableIsBuiltFromRoutesAndBackends(t *testing.T) {
 	addr := netip.MustParseAddrPort("10.0.0.1:20000")
 	served := []names.Port{{ServicePort: topology.ServicePort{Name: "http"}, Backends: []names.Backend{{Addr: addr, Version: "v1"}}}}
-	route := func(app, name, tls string) topology.AppRoute {
-		return topology.AppRoute{App: app, Route: intent.Route{Name: name, Path: "/", Port: "http", TLS: tls}}
+	route := func(app, name, tls string) state.AppRoute {
+		return state.AppRoute{App: app, Route: intent.Route{Name: name, Path: "/", Port: "http", TLS: tls}}
 	}
-	got := buildTable(&topology.IngressOrder{
+	got := buildTable(&state.IngressOrder{
 		Spec: intent.Ingress{HTTPPort: 81, HTTPSPort: 444, TrustedProxies: []string{"10.0.0.2"}}, Thumbprint: "print",
-		Routes: []topology.AppRoute{
+		Routes: []state.AppRoute{
 			route("web", "a.example.com", intent.TLSAuto), route("web", "b.test", intent.TLSOff),
 			route("slow", "c.test", intent.TLSMesh), route("new", "d.test", "own"),
 		},
@@ -41,7 +42,7 @@ func TestProxyTableIsBuiltFromRoutesAndBackends(t *testing.T) {
 }
 
 func TestACertificateStaysUntilTheNextHasArrived(t *testing.T) {
-	order := &topology.IngressOrder{Certificates: map[string]topology.SecretRef{
+	order := &state.IngressOrder{Certificates: map[string]state.SecretRef{
 		"renewed": {Name: "arrived"}, "awaited": {Name: "missing"}, "lost": {Name: "lost"}, "first": {Name: "missing"},
 	}}
 	old := []byte("old")
@@ -54,14 +55,14 @@ func TestACertificateStaysUntilTheNextHasArrived(t *testing.T) {
 }
 
 func TestPortConflictWithAnApp(t *testing.T) {
-	static := func(p intent.Port, stopped bool) []topology.Assignment {
-		return []topology.Assignment{{Placement: topology.Placement{App: "front", Stopped: stopped}, Spec: intent.App{Ports: map[string]intent.Port{"p": p}}}}
+	static := func(p intent.Port, stopped bool) []state.Assignment {
+		return []state.Assignment{{Placement: state.Placement{App: "front", Stopped: stopped}, Spec: intent.App{Ports: map[string]intent.Port{"p": p}}}}
 	}
 	published := names.View{
 		Services: []names.Service{{App: "box", Ports: []names.Port{{ServicePort: topology.ServicePort{Publish: netip.MustParseAddrPort("0.0.0.0:80")}}}}},
 	}
 	for name, c := range map[string]struct {
-		assigned []topology.Assignment
+		assigned []state.Assignment
 		view     names.View
 		want     string
 	}{

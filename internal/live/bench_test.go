@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
@@ -48,24 +49,24 @@ func BenchmarkEvaluation(b *testing.B) {
 
 // evaluation returns a function that times one evaluation in a mesh.
 func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
-	w, obs := statetest.NewWorld(b), topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
+	w, obs := statetest.NewWorld(b), state.Observations{Settled: true, Hosts: map[string]state.HostObs{}}
 	web := statetest.NewApp("web", hosts)
 	w.Put(web)
-	var place topology.UpdatePlacements
+	var place state.UpdatePlacements
 	for n := range hosts {
 		name := fmt.Sprintf("h%04d", n)
 		w.Enrol(name)
-		obs.Hosts[name] = topology.HostObs{Alive: true, Reported: true, Labels: map[string]string{"zone": fmt.Sprint(n % 3), "rack": fmt.Sprint(n % 40)}}
-		place.Put = append(place.Put, topology.Placement{App: "web", N: n, Host: name, Version: web.Version()})
+		obs.Hosts[name] = state.HostObs{Alive: true, Reported: true, Labels: map[string]string{"zone": fmt.Sprint(n % 3), "rack": fmt.Sprint(n % 40)}}
+		place.Put = append(place.Put, state.Placement{App: "web", N: n, Host: name, Version: web.Version()})
 	}
 	for some := range slices.Chunk(place.Put, 100) {
-		w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: some}})
+		w.Must(state.Command{Place: &state.UpdatePlacements{Put: some}})
 	}
 	src := decide.MeshViewInputs{
 		State: w.State, Obs: obs, Rights: topology.Rights{Can: topology.CanWrite},
 		Vitals: func(string) *intent.Vitals { return &intent.Vitals{CPU: 0.5} },
 	}
-	program := topology.Program{ProgramSpec: topology.ProgramSpec{Set: "infra", Limits: intent.LiveLimits{}.WithDefaults()}}
+	program := state.Program{ProgramSpec: state.ProgramSpec{Set: "infra", Limits: intent.LiveLimits{}.WithDefaults()}}
 	return func() time.Duration {
 		begun, view := time.Now(), decide.BuildMeshView(src)
 		out, err := exe.run(b.Context(), view)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -31,12 +32,12 @@ import (
 // Config configures a Runner. Every field but Run is required.
 type Config struct {
 	Mesh      mesh.Membership
-	Observe   func(*topology.State) topology.Observations
+	Observe   func(*state.State) state.Observations
 	Reports   HostReportSource
 	Artifacts *artifact.Store
 	Packages  *packages.Manager
 	// Permit returns an error for intents that an operator may not declare.
-	Permit func(api.Operator, *topology.State, intent.Intents) error
+	Permit func(api.Operator, *state.State, intent.Intents) error
 	// Run replaces the sandbox, for tests in virtual time.
 	Run    func(program, view []byte) ([]byte, error)
 	Logger *slog.Logger
@@ -80,12 +81,12 @@ func (r *Runner) RunAsLeader(ctx context.Context, node *consensus.Node) {
 		case <-node.Changed(state.Revision()):
 		}
 	}
-	r.syncWorkers(ctx, node, topology.New(), &running)
+	r.syncWorkers(ctx, node, state.New(), &running)
 }
 
 // syncWorkers makes sure that each user program in the state has one worker goroutine. It stops the workers of programs that
 // were paused, deleted or applied again.
-func (r *Runner) syncWorkers(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+func (r *Runner) syncWorkers(ctx context.Context, node *consensus.Node, state *state.State, running *sync.WaitGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for set, w := range r.workers {
@@ -104,7 +105,7 @@ func (r *Runner) syncWorkers(ctx context.Context, node *consensus.Node, state *t
 	}
 }
 
-func (r *Runner) activeWorker(p topology.Program) *programWorker {
+func (r *Runner) activeWorker(p state.Program) *programWorker {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w := r.workers[p.Set]; w != nil && w.applied == p.Applied && !p.Paused {
@@ -123,7 +124,7 @@ type Progress struct {
 }
 
 // Progress returns the runtime status of a live program, or the zero value if the program is paused.
-func (r *Runner) Progress(p topology.Program) Progress {
+func (r *Runner) Progress(p state.Program) Progress {
 	if w := r.activeWorker(p); w != nil {
 		return *w.progress.Load()
 	}
@@ -135,7 +136,7 @@ func (r *Runner) Progress(p topology.Program) Progress {
 
 // BlockedPrograms returns, for each live program, whether a problem keeps its output from being applied. The key
 // is the group of apps that the program manages.
-func (r *Runner) BlockedPrograms(state *topology.State) map[string]bool {
+func (r *Runner) BlockedPrograms(state *state.State) map[string]bool {
 	held := map[string]bool{}
 	for _, p := range state.Programs() {
 		held[p.Set] = slices.ContainsFunc(r.Progress(p).Holds, topology.Hold.NeedsAttention)
@@ -149,7 +150,7 @@ func statusBeforeFirstRun() Progress {
 
 // Approve applies a program's change that is waiting for a user's approval. The caller passes the ID of the pending change
 // that the user has reviewed. The approval fails if the program has proposed a different change since.
-func (r *Runner) Approve(ctx context.Context, p topology.Program, changeID, approver string) error {
+func (r *Runner) Approve(ctx context.Context, p state.Program, changeID, approver string) error {
 	w := r.activeWorker(p)
 	if w == nil {
 		return api.Errorf(api.CodeRejected, "approve live program %s: it is paused, or has not run yet (ganglion live show %[1]s)", p.Set)
@@ -166,7 +167,7 @@ func (r *Runner) Approve(ctx context.Context, p topology.Program, changeID, appr
 }
 
 // Replay runs a user's program once on the given input and returns its output, without applying it.
-func (r *Runner) Replay(ctx context.Context, p topology.Program, input intent.ViewData) (intent.Output, error) {
+func (r *Runner) Replay(ctx context.Context, p state.Program, input intent.ViewData) (intent.Output, error) {
 	r.replaying.Lock()
 	defer r.replaying.Unlock()
 	exe, err := r.load(ctx, p)
@@ -181,7 +182,7 @@ func (r *Runner) Replay(ctx context.Context, p topology.Program, input intent.Vi
 }
 
 // load prepares the executable of a program for this host.
-func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, error) {
+func (r *Runner) load(ctx context.Context, p state.Program) (*executable, error) {
 	digest, ok := p.Binaries[runtime.GOARCH]
 	if !ok {
 		return nil, fmt.Errorf("it is not built for %s, the architecture of the leader %s; apply it again", runtime.GOARCH, r.cfg.Mesh.Self.Name)
@@ -242,7 +243,7 @@ const staleVitals = 2 * time.Minute
 
 // View returns the view of the mesh that a program with these rights gets as input, without the values that hosts measure on
 // request.
-func (r *Runner) View(state *topology.State, obs topology.Observations, rights topology.Rights) intent.ViewData {
+func (r *Runner) View(state *state.State, obs state.Observations, rights topology.Rights) intent.ViewData {
 	now, wall := time.Now(), obs.Now
 	if wall.IsZero() {
 		wall = now
@@ -267,7 +268,7 @@ func roundToTwoDecimals(fraction float64) float64 { return float64(int(fraction*
 
 // HasData returns a function that reports whether an app may have files on some host. That is so if a host has reported such
 // files, or has a copy of the app and has not reported to this leader yet.
-func (r *Runner) HasData(state *topology.State) func(app string) bool {
+func (r *Runner) HasData(state *state.State) func(app string) bool {
 	apps := sync.OnceValue(func() map[string]bool {
 		has, now := map[string]bool{}, time.Now()
 		for h := range state.EachHost() {
@@ -309,7 +310,7 @@ func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 const measureTimeout = 3 * time.Second
 
 // CollectMetrics fetches the current values of the requested metrics from the hosts, for a dry run of a user's program.
-func (r *Runner) CollectMetrics(ctx context.Context, state *topology.State, queries []intent.Read, rights topology.Rights) []api.Measure {
+func (r *Runner) CollectMetrics(ctx context.Context, state *state.State, queries []intent.Read, rights topology.Rights) []api.Measure {
 	collector, allowed := r.newCollector(), permittedReads(queries, rights)
 	for begun := time.Now(); ; {
 		values, why := collector.Collect(ctx, allowed, state, r.cfg.Observe(state))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
@@ -80,7 +81,7 @@ type programWorker struct {
 	backoff time.Duration
 }
 
-func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel context.CancelFunc) *programWorker {
+func newWorker(r *Runner, node *consensus.Node, p state.Program, cancel context.CancelFunc) *programWorker {
 	w := &programWorker{
 		set: p.Set, applied: p.Applied, cancel: cancel, approvals: make(chan approvalRequest), done: make(chan struct{}),
 		runner: r, node: node, log: r.cfg.Logger.With("program", p.Set), collector: r.newCollector(), images: map[string]image.Image{},
@@ -126,25 +127,25 @@ func (w *programWorker) stepCatchingPanic(ctx context.Context, request approvalR
 // the output as the safety limits allow. The returned error is the reply to the approval request. Failures of the program
 // itself go into its status.
 func (w *programWorker) step(ctx context.Context, request approvalRequest) error {
-	state := w.node.State()
+	st := w.node.State()
 
-	p, ok := state.Program(w.set)
+	p, ok := st.Program(w.set)
 	if !ok || p.Applied != w.applied || p.Paused {
 		return staleApprovalError(w.set)
 	}
 
-	obs := w.runner.cfg.Observe(state)
+	obs := w.runner.cfg.Observe(st)
 	if !obs.Settled {
 		return staleApprovalError(w.set)
 	}
 	if expire, ok := decide.RateLimitExpiryCommand(p, obs); ok {
-		_ = w.commit(ctx, topology.Command{SetProgram: &expire}) // the next step tries again
+		_ = w.commit(ctx, state.Command{SetProgram: &expire}) // the next step tries again
 	}
 
-	op, err := operatorOf(state, p)
+	op, err := operatorOf(st, p)
 	var missingInputReasons map[intent.Read]string
 	if err == nil {
-		missingInputReasons, err = w.rerunIfInputChanged(ctx, state, p, op.Rights)
+		missingInputReasons, err = w.rerunIfInputChanged(ctx, st, p, op.Rights)
 	}
 	if err != nil {
 		w.governor.ResetScaleDownTimers()
@@ -153,8 +154,8 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 		return staleApprovalError(w.set)
 	}
 
-	if labels, ok := decide.ChangedLabels(state, obs, w.last.Output.Reads); ok {
-		_ = w.commit(ctx, topology.Command{RecordLabels: &labels}) // the next step tries again
+	if labels, ok := decide.ChangedLabels(st, obs, w.last.Output.Reads); ok {
+		_ = w.commit(ctx, state.Command{RecordLabels: &labels}) // the next step tries again
 	}
 	if r, ok := w.inputAwaitingFirstValue(obs, op.Rights); ok {
 		w.governor.ResetScaleDownTimers()
@@ -180,7 +181,7 @@ func blockReasonFromError(err error) topology.Hold {
 }
 
 // operatorOf returns the operator with whose rights a program acts.
-func operatorOf(state *topology.State, p topology.Program) (api.Operator, error) {
+func operatorOf(state *state.State, p state.Program) (api.Operator, error) {
 	if p.Token == "" {
 		return api.Operator{Rights: topology.Rights{Can: topology.CanWrite}}, nil
 	}
@@ -197,7 +198,7 @@ const maxRunsPerIteration = 2
 // rerunIfInputChanged collects the program's input, and reruns the program if that has changed. The output is stored in w.last. The
 // returned map says why each unavailable metric is missing.
 func (w *programWorker) rerunIfInputChanged(
-	ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights,
+	ctx context.Context, state *state.State, p state.Program, rights topology.Rights,
 ) (missingInputReasons map[intent.Read]string, _ error) {
 	if w.failure != nil && time.Now().Before(w.retryAt) {
 		return nil, w.failure
@@ -236,7 +237,7 @@ func (w *programWorker) rerunIfInputChanged(
 }
 
 // runOnce runs the program, and keeps its output if that is good.
-func (w *programWorker) runOnce(ctx context.Context, p topology.Program, view intent.ViewData) (err error) {
+func (w *programWorker) runOnce(ctx context.Context, p state.Program, view intent.ViewData) (err error) {
 	if w.exe == nil {
 		if w.exe, err = w.runner.load(ctx, p); err != nil {
 			return err
@@ -287,7 +288,7 @@ func (w *programWorker) cachedImage(ctx context.Context, digest string) (im imag
 // inputAwaitingFirstValue returns a metric that the program uses and whose first sample has not arrived yet. The program's
 // output then rests on a default value, and must not be applied. Otherwise every change of leader could, for example,
 // briefly scale an app down.
-func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
+func (w *programWorker) inputAwaitingFirstValue(obs state.Observations, rights topology.Rights) (read intent.Read, found bool) {
 	state, before := w.node.State(), w.firstRead
 	ready := sync.OnceValue(func() map[string]bool {
 		apps := map[string]bool{}
@@ -395,15 +396,15 @@ func (r *refusedError) Error() string { return "its output is refused: " + r.err
 
 // checkAndCommit commits the declarations that a program has generated. They must pass the same permission and validity
 // checks as those that a user applies by hand.
-func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.State, op api.Operator, put topology.PutIntents) (err error) {
-	if err := w.runner.cfg.Permit(op, state, put.Intents); err != nil {
+func (w *programWorker) checkAndCommit(ctx context.Context, st *state.State, op api.Operator, put state.PutIntents) (err error) {
+	if err := w.runner.cfg.Permit(op, st, put.Intents); err != nil {
 		return &refusedError{err}
 	}
 	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Covers(key) }); i >= 0 {
 		return &refusedError{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
 	}
 	for _, key := range put.Live.Remove {
-		app, _ := state.App(key)
+		app, _ := st.App(key)
 		if _, saved := app.Spec.Backup(); saved && op.Scoped() {
 			return &refusedError{fmt.Errorf("remove %s, which would end its backup: operator %s may only %s", key, op.Name, op.Rights)}
 		}
@@ -412,28 +413,28 @@ func (w *programWorker) checkAndCommit(ctx context.Context, state *topology.Stat
 	if put.Far, err = api.Far(put.Intents); err != nil {
 		return &refusedError{err}
 	}
-	if why := topology.CheckDependencies(state, put); why != nil {
+	if why := state.CheckDependencies(st, put); why != nil {
 		return &refusedError{why}
 	}
 
 	put.At = time.Now().Unix()
-	cmd := topology.Command{PutIntents: &put, By: "live/" + w.set}
-	if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil { // dry run first, or a refused command would enter the Raft log at every poll
+	cmd := state.Command{PutIntents: &put, By: "live/" + w.set}
+	if _, res := st.Apply(st.Revision()+1, cmd); res.Err != nil { // dry run first, or a refused command would enter the Raft log at every poll
 		return &refusedError{res.Err}
 	}
-	if why := state.CheckGrowth(cmd); why != nil {
+	if why := st.CheckGrowth(cmd); why != nil {
 		return &refusedError{why}
 	}
 	put.Live.Decision.Record = w.last.Encode()
 	return w.commit(ctx, cmd)
 }
 
-func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error {
+func (w *programWorker) commit(ctx context.Context, cmd state.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	res, err := w.node.Apply(ctx, cmd)
 	switch {
-	case errors.Is(err, consensus.ErrNoEncoding), errors.As(err, new(*topology.FeatureTooNewError)):
+	case errors.Is(err, consensus.ErrNoEncoding), errors.As(err, new(*state.FeatureTooNewError)):
 		return &refusedError{err}
 	case err == nil && res.Err != nil:
 		return staleApprovalError(w.set)

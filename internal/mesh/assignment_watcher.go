@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
@@ -78,7 +78,7 @@ func (w *AssignmentWatcher) wakeOutdatedPolls(node *consensus.Node) uint64 {
 
 // register returns the current state and registers a waiting read. The read is woken once its host's assignments differ from
 // those in the returned state.
-func (w *AssignmentWatcher) register(node *consensus.Node, poll *assignmentPoll) *topology.State {
+func (w *AssignmentWatcher) register(node *consensus.Node, poll *assignmentPoll) *state.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	state := node.State()
@@ -92,14 +92,14 @@ func (w *AssignmentWatcher) unregister(poll *assignmentPoll) {
 	delete(w.waiting, poll)
 }
 
-func assignmentsVersionOf(state *topology.State, host string) AssignmentsVersion {
-	era, index := topology.AssignmentsIndex(state, host)
+func assignmentsVersionOf(st *state.State, host string) AssignmentsVersion {
+	era, index := state.AssignmentsIndex(st, host)
 	return AssignmentsVersion{era, index}
 }
 
 // Await waits up to read.Wait until a host's assignments are newer than read.After, and returns the current ones, even
 // after a timeout. It never returns older ones.
-func (w *AssignmentWatcher) Await(ctx context.Context, node *consensus.Node, read AssignmentsRequest) (topology.HostAssignments, error) {
+func (w *AssignmentWatcher) Await(ctx context.Context, node *consensus.Node, read AssignmentsRequest) (state.HostAssignments, error) {
 	timeout := time.NewTimer(read.Wait)
 	defer timeout.Stop()
 	poll := &assignmentPoll{host: read.Host, wake: make(chan struct{}, 1)}

@@ -1,12 +1,13 @@
 package mesh
 
 import (
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // Cordons returns the cordoned hosts among members. It returns none if so many hosts are out of service that the mesh
-// must ignore cordons; see topology.ShouldHonourCordons.
+// must ignore cordons; see state.ShouldHonourCordons.
 func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
 	hosts, impaired := 0, 0
 	for _, m := range members {
@@ -25,7 +26,7 @@ func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
 		}
 	}
 
-	if !topology.ShouldHonourCordons(hosts, impaired) {
+	if !state.ShouldHonourCordons(hosts, impaired) {
 		return nil
 	}
 	return cordons

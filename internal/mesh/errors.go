@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -13,7 +14,7 @@ import (
 func APIError(err error) error {
 	var already *api.Error
 	var moved *consensus.NotLeaderError
-	var above *topology.FeatureTooNewError
+	var above *state.FeatureTooNewError
 	switch {
 	case errors.As(err, &above):
 		return api.Errorf(api.CodeRejected, "commit change: %v", above)

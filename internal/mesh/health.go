@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 	ReportEvery = 2 * time.Second
 	// MissedReport is how long a host may go without reporting before it counts as silent. In a large mesh, where hosts
 	// report less often, the limit grows in proportion.
-	MissedReport = topology.MissedReport
+	MissedReport = state.MissedReport
 )
 
 // NormalizeReportAge scales the age of a host's last report so that it can be compared with fixed thresholds. The thresholds assume the
@@ -32,7 +32,7 @@ func IsReportRecent(normalizedAge time.Duration) bool { return normalizedAge < M
 
 // Suspect reports whether a host has stopped reporting although gossip sees it alive. That stands in for memberlist's
 // own suspicion, which memberlist does not expose.
-func Suspect(o topology.HostObs) bool {
+func Suspect(o state.HostObs) bool {
 	return o.Alive && !o.Left && !o.Joining && !IsReportRecent(o.ReportAge)
 }
 

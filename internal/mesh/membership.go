@@ -4,7 +4,7 @@
 package mesh
 
 import (
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -23,5 +23,5 @@ type Membership struct {
 // Assignments is the source of this host's assignments.
 type Assignments interface {
 	// Current returns the last accepted assignments. It never blocks.
-	Current() topology.HostAssignments
+	Current() state.HostAssignments
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // PermitWithinBudget authorizes one automatic action under the mesh's rate limit. It obtains a token through the first callback, and
@@ -16,7 +16,7 @@ func PermitWithinBudget(
 	req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error,
 ) (api.Permit, error) {
 	a := req.Action
-	grant, err := requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
+	grant, err := requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []state.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
 	if err != nil {
 		return api.Permit{}, err
 	}

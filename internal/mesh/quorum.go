@@ -5,7 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -21,20 +21,20 @@ func (r *Router) Servers() []api.Peer {
 type raftLogStateCache struct {
 	node      *consensus.Node
 	lastIndex uint64
-	state     *topology.State
+	state     *state.State
 }
 
 // KnownState returns the state of the mesh according to this host's Raft server, or an empty state if there is no server. It
 // works without a leader. A restarted server applies no log entries before it hears from one, so in that case KnownState
 // replays the log itself to get a recent state.
-func (r *Router) KnownState() *topology.State {
+func (r *Router) KnownState() *state.State {
 	node := r.raft.Node()
 	if node == nil {
-		return topology.New()
+		return state.New()
 	}
 	st := node.Status()
 	if !InQuorum(st) {
-		return topology.New()
+		return state.New()
 	}
 
 	if st.Leader || !node.LastLeaderContact().IsZero() && node.State().MeshID() != "" {
@@ -55,7 +55,7 @@ func (r *Router) KnownState() *topology.State {
 
 // listServers is like Servers, and also reports whether gossip knows the hosts of all servers. It calls roster to name the
 // hosts that gossip does not know.
-func (r *Router) listServers(roster func() *topology.State) (list []api.Peer, known bool) {
+func (r *Router) listServers(roster func() *state.State) (list []api.Peer, known bool) {
 	if node := r.raft.Node(); node != nil {
 		if st := node.Status(); InQuorum(st) {
 			return configuredServers(st, roster, r.pool.Members(), r.self.Name)
@@ -73,7 +73,7 @@ func (r *Router) listServers(roster func() *topology.State) (list []api.Peer, kn
 // configuredServers finds the host of each server in a Raft configuration. It looks in gossip and then in the roster,
 // because a restarted agent's gossip has forgotten the failed hosts. If neither has the host, the server's address
 // serves as its name.
-func configuredServers(st consensus.Status, roster func() *topology.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
+func configuredServers(st consensus.Status, roster func() *state.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
 	known = true
 	for _, p := range st.Peers {
 		line, hostID := api.Peer{Name: p.Addr, Addr: p.Addr, Voter: p.Voter}, consensus.HostOf(p.ID)
@@ -132,7 +132,7 @@ func (r *Router) QuorumGone() bool {
 		return false
 	}
 
-	servers, known := r.listServers(topology.New) // an empty state will do, because counting the voters needs no host names
+	servers, known := r.listServers(state.New) // an empty state will do, because counting the voters needs no host names
 	_, silent := r.Hint.LastKnownLeader()
 	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
@@ -24,7 +24,7 @@ const (
 // raftHello is the handshake message in which each end of a Raft connection names its server.
 type raftHello struct {
 	Server     string `json:"server"`
-	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.RecoveryCountInLogIndex
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see state.RecoveryCountInLogIndex
 
 	// Alone is set by the dialling server if it is the only voter. Its log might then have been restored from a backup. A
 	// non-voter responds by describing the end of its own log in Tail, so that the voter can check whether the two logs have
@@ -91,7 +91,7 @@ func AuthorityOf(node *consensus.Node) trust.Authority {
 }
 
 // AuthorityIn returns the mesh's CA from a state.
-func AuthorityIn(state *topology.State) trust.Authority {
+func AuthorityIn(state *state.State) trust.Authority {
 	t := state.Trust()
 	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}
 }
@@ -99,14 +99,14 @@ func AuthorityIn(state *topology.State) trust.Authority {
 // raftAdmissionView returns the facts by which this host currently admits Raft connections.
 func (r *Roster) raftAdmissionView() raftAdmissionView {
 	held := r.assignments.Current()
-	v := raftAdmissionView{requiresProof: held.Level >= topology.AccessLevel, levelUnknown: held.MeshID == ""}
+	v := raftAdmissionView{requiresProof: held.Level >= state.AccessLevel, levelUnknown: held.MeshID == ""}
 	if node := r.raft.Node(); node != nil {
 		founded := node.BootstrapState()
-		v.requiresProof = v.requiresProof || founded.FeatureLevel() >= topology.AccessLevel
+		v.requiresProof = v.requiresProof || founded.FeatureLevel() >= state.AccessLevel
 		v.levelUnknown = v.levelUnknown && founded.MeshID() == ""
 		v.status = node.Status()
 	}
-	v.recoveries = topology.RecoveryCountInLogIndex(cmp.Or(v.status.LogEnd, held.Index))
+	v.recoveries = state.RecoveryCountInLogIndex(cmp.Or(v.status.LogEnd, held.Index))
 	return v
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -29,7 +29,7 @@ func (s *LocalRaftServer) ServerID() string {
 }
 
 // LinearizableState returns the state from a linearizable read. It fails unless this host leads.
-func (s *LocalRaftServer) LinearizableState(ctx context.Context) (*topology.State, error) {
+func (s *LocalRaftServer) LinearizableState(ctx context.Context) (*state.State, error) {
 	node := s.Node()
 	if node == nil {
 		return nil, &consensus.NotLeaderError{}
@@ -43,16 +43,16 @@ func (s *LocalRaftServer) LinearizableState(ctx context.Context) (*topology.Stat
 }
 
 // LinearizableAssignments returns the assignments of host from a linearizable read. It fails unless this host leads.
-func (s *LocalRaftServer) LinearizableAssignments(ctx context.Context, host string) (topology.HostAssignments, error) {
-	state, err := s.LinearizableState(ctx)
+func (s *LocalRaftServer) LinearizableAssignments(ctx context.Context, host string) (state.HostAssignments, error) {
+	st, err := s.LinearizableState(ctx)
 	node := s.Node()
 	if err == nil && node == nil { // the Raft server has stopped since the read
 		err = &consensus.NotLeaderError{}
 	}
 	if err != nil {
-		return topology.HostAssignments{}, err
+		return state.HostAssignments{}, err
 	}
-	assigned := state.AssignmentsOf(host)
+	assigned := st.AssignmentsOf(host)
 	assigned.Term = node.Term()
 	return assigned, nil
 }

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
 // Recover makes this host's Raft server the only voter, and replaces its log with state. The server then has a Raft term
 // above the given one.
-func (s *LocalRaftServer) Recover(ctx context.Context, state *topology.State, term uint64) error {
+func (s *LocalRaftServer) Recover(ctx context.Context, state *state.State, term uint64) error {
 	n := s.Node()
 	if n == nil {
 		return consensus.ErrStopped
@@ -39,7 +39,7 @@ func (s *LocalRaftServer) MissedQuorumRecovery(recoveryCount uint64) bool {
 		return false
 	}
 	end := n.Status().LogEnd
-	return end > 0 && topology.RecoveryCountInLogIndex(end) < recoveryCount
+	return end > 0 && state.RecoveryCountInLogIndex(end) < recoveryCount
 }
 
 // WipeIfSuperseded stops this host's Raft server and wipes its log if the quorum was recovered without it, even if the server is a
@@ -65,10 +65,10 @@ func (s *LocalRaftServer) discardServer(ctx context.Context, n *consensus.Node, 
 // saveSupersededLogState saves the state in a Raft log to a snapshot file, before that log is replaced. The file has the
 // format of "ganglion snapshot save", and contains no keys.
 func (s *LocalRaftServer) saveSupersededLogState(n *consensus.Node) error {
-	state, err := n.ReplayLog()
+	st, err := n.ReplayLog()
 	var file bytes.Buffer
 	if err == nil {
-		err = topology.Backup{State: state.WithoutSecrets(), Saved: time.Now(), By: "recover"}.Write(&file)
+		err = state.Backup{State: st.WithoutSecrets(), Saved: time.Now(), By: "recover"}.Write(&file)
 	}
 	if err == nil {
 		err = durable.Replace(s.supersededFile, file.Bytes(), 0o600)

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -73,7 +73,7 @@ func (s *LocalRaftServer) write(ctx context.Context, key string, size int) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_, err := node.Apply(ctx, topology.Command{PutToken: &topology.PutToken{ID: key, Role: strings.Repeat("x", size)}})
+	_, err := node.Apply(ctx, state.Command{PutToken: &state.PutToken{ID: key, Role: strings.Repeat("x", size)}})
 	return err
 }
 
@@ -191,7 +191,7 @@ func (s *LocalRaftServer) recoverWith(t *testing.T, opening func()) {
 		t.Fatal(err)
 	}
 	waittest.Within(t, 10*time.Second, "a leader", func() error { return s.write(t.Context(), "first", 1) })
-	state, _, err := n.State().RebuildAfterQuorumLoss(topology.QuorumRecovery{})
+	state, _, err := n.State().RebuildAfterQuorumLoss(state.QuorumRecovery{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package mesh
 import (
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // These constants name the cleanup steps that are verified when a host is removed from the mesh.
@@ -16,7 +16,7 @@ const (
 
 // VerifiedRemovalSteps splits the cleanup steps of a host's removal into those that were verified and those that could not be. Examples of
 // steps are stopping its copies and deleting their files.
-func VerifiedRemovalSteps(r topology.Revocation) (verified, unverified []string) {
+func VerifiedRemovalSteps(r state.Revocation) (verified, unverified []string) {
 	verified, unverified = []string{}, []string{}
 	for _, p := range []string{ProvedCopies, ProvedFiles, ProvedPeer, ProvedIdentity} {
 		if slices.Contains(r.Unproved, p) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -71,7 +71,7 @@ func (r *Roster) WhyNotEnrolled(name, id string) string {
 
 // whyNotEnrolled returns why the state does not list a host with the given name and ID, or "" if it does. The local host is
 // also accepted while the list is empty, which happens only while that host is creating the mesh.
-func whyNotEnrolled(state *topology.State, localHost, name, id string) string {
+func whyNotEnrolled(state *state.State, localHost, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
 	case state.MeshID() == "" || name == localHost && (ok || len(state.Hosts()) == 0):
@@ -111,7 +111,7 @@ func (r *Roster) PeerAt(host, remoteAddr string) (consensus.Peer, bool) {
 
 // MemberOf returns the gossip member of a host, or the zero value if there is none. It ignores a departed member with
 // another id: gossip remembers those for a day, and a new host may have taken the name.
-func MemberOf(members map[string]gossip.Member, h topology.Host) gossip.Member {
+func MemberOf(members map[string]gossip.Member, h state.Host) gossip.Member {
 	m := members[h.Name]
 	if id := m.Tags[TagHostID]; m.Status != gossip.StatusAlive && id != "" && id != h.ID {
 		return gossip.Member{}

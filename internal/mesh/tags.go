@@ -16,12 +16,12 @@ const (
 	TagMesh       = "api"  // mesh port, host:port
 	TagRaftID     = "raft" // id of the host's Raft server, while it runs one
 	TagLeader     = "lead" // the Raft term; set only while the host is the leader
-	TagRecoveries = "rec"  // number of quorum recoveries (topology.RecoveryCountInLogIndex); set only by a leader, and if above 0
+	TagRecoveries = "rec"  // number of quorum recoveries (state.RecoveryCountInLogIndex); set only by a leader, and if above 0
 	TagNATS       = "nats" // client port of the host's embedded NATS server
 	TagCluster    = "natsc"
 	TagStream     = "js"    // present if the setting nats_stream is on
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
-	TagLevel      = "level" // the mesh level that the agent supports; see topology.Level
+	TagLevel      = "level" // the mesh level that the agent supports; see state.Level
 	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
 	TagArch       = "ar"    // the host's architecture. A new leader needs it also for the hosts that are lost
 	TagSecretKeys = "sk"    // digest that shows which of the mesh's keys for encrypting secrets this host holds

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -16,7 +16,7 @@ const voterRequestLabel = "voter"
 
 // SignVoterRequest signs a request to start or stop a Raft server, using the mesh's CA key. The signature is valid only for the
 // named host.
-func SignVoterRequest(state *topology.State, host string, req api.VoterRequest) (api.VoterRequest, error) {
+func SignVoterRequest(state *state.State, host string, req api.VoterRequest) (api.VoterRequest, error) {
 	var err error
 	req.Seal, err = AuthorityIn(state).SignPayload(voterRequestLabel, voterRequestBytesToSign(host, req))
 	return req, err

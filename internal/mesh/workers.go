@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -35,7 +35,7 @@ func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, allowedEv
 
 // SubscribedEventPatterns returns the event patterns that the mesh's declared senses subscribe to. The result is the same on every
 // host.
-func SubscribedEventPatterns(assigned topology.HostAssignments) (patterns []string) {
+func SubscribedEventPatterns(assigned state.HostAssignments) (patterns []string) {
 	for _, s := range assigned.Senses {
 		patterns = append(patterns, s.Events...)
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -162,7 +162,7 @@ func probeAddr(s *servicesSnapshot, m gossip.Member, p reach.Path) (addr netip.A
 	case s.view.Network != nil:
 		// Check the peer's level, because older releases do not answer probes on the overlay network.
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
-		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= topology.RepairLevel {
+		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= state.RepairLevel {
 			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)
 		}
 	}

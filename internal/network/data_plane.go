@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -123,7 +124,7 @@ func (p *serviceDataPlane) localAddr(advertised netip.Addr) netip.Addr {
 }
 
 // applyServices writes the service addresses of snapshot s to the kernel or the forwarder, and returns the outcome.
-func (p *serviceDataPlane) applyServices(s *servicesSnapshot, assigned topology.HostAssignments, running []copies.CopyReport) dataPlaneStatus {
+func (p *serviceDataPlane) applyServices(s *servicesSnapshot, assigned state.HostAssignments, running []copies.CopyReport) dataPlaneStatus {
 	if p.host.Mode == ModeSimulated {
 		return p.modeStatus()
 	}
@@ -183,7 +184,7 @@ func (p *serviceDataPlane) checkRangeOverlap(s *servicesSnapshot) {
 	}
 	known := s.view.Range == p.checkedRange
 	p.checkedRange, p.checkedAt, p.rangeProblem = s.view.Range, time.Now(), ""
-	p.overlap = kernel.CheckNoNetworkOverlap(p.checkedRange, topology.ReservedLastAddr(s.table.Range))
+	p.overlap = kernel.CheckNoNetworkOverlap(p.checkedRange, state.ReservedLastAddr(s.table.Range))
 	if p.overlap != nil && (!p.installed || !known && !kernel.InUse(p.checkedRange) || p.checkedRange.Contains(s.observer.Addr)) {
 		p.rangeProblem, p.overlap = p.overlap.Error(), nil
 	}
@@ -249,7 +250,7 @@ func removeTable(dir string, b *kernel.Balancer) error {
 // writeToForwarder makes the userspace forwarder proxy each service port that local copies use through ${app.NAME.PORT}. It
 // returns the address at which the forwarder listens for each.
 func (p *serviceDataPlane) writeToForwarder(
-	view names.View, assigned topology.HostAssignments, running []copies.CopyReport,
+	view names.View, assigned state.HostAssignments, running []copies.CopyReport,
 ) (map[intent.Reference]netip.AddrPort, error) {
 	p.collectUsedServices(assigned, running)
 	var routes []forward.Route
@@ -279,7 +280,7 @@ func (p *serviceDataPlane) writeToForwarder(
 
 // collectUsedServices records which services the local copies use through ${app.NAME.PORT}. It forgets none while a copy of an
 // older version still runs, because that copy may need them.
-func (p *serviceDataPlane) collectUsedServices(assigned topology.HostAssignments, running []copies.CopyReport) {
+func (p *serviceDataPlane) collectUsedServices(assigned state.HostAssignments, running []copies.CopyReport) {
 	versions := map[topology.CopyKey]string{}
 	for _, a := range assigned.Assignments {
 		versions[a.Placement.Key()] = a.Placement.Version

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
@@ -100,7 +100,7 @@ func (l *overlayLink) apply(c *link.Config) api.LinkReport {
 
 	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !realHost}
 	// Check for WireGuard support only when needed. On a kernel without it, every check runs modprobe.
-	if !status.WireGuard && (n.Link == topology.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
+	if !status.WireGuard && (n.Link == state.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()
 	}
 
@@ -165,7 +165,7 @@ func (l *overlayLink) install(c link.Config) error {
 	switch {
 	case !errors.Is(err, link.ErrNoDriver):
 		return err
-	case c.Network.Link == topology.LinkWireGuard:
+	case c.Network.Link == state.LinkWireGuard:
 		return errors.New("its kernel lacks WireGuard, the link of this mesh; install the module wireguard, or give up encryption with ganglion mesh set link=vxlan")
 	}
 	return errors.New("its kernel lacks VXLAN, the link of this mesh; install the module vxlan, or run ganglion mesh set link=wireguard")
@@ -184,7 +184,7 @@ func (l *overlayLink) uninstall() {
 // loadKey loads this host's private WireGuard key, if the mesh may use WireGuard. It generates a new key if the file is
 // missing or damaged, or if the mesh has rotated its keys since.
 func (l *overlayLink) loadKey(c *link.Config, wireGuard bool) error {
-	if !wireGuard || c.Network.Link == topology.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
+	if !wireGuard || c.Network.Link == state.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
 		return nil
 	}
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
@@ -34,7 +34,7 @@ func TestTunnelKeySurvivesRestartsAndChangesOnRotation(t *testing.T) {
 	expect := func(when string, changed bool) {
 		t.Helper()
 		key := startLink(dir, n).Key
-		if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || !topology.ValidLinkKey(key) || (key != last) != changed {
+		if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || !state.ValidLinkKey(key) || (key != last) != changed {
 			t.Fatalf("%s: the key went from %q to %q; file %v, %v", when, last, key, info, err)
 		}
 		last = key
@@ -70,15 +70,15 @@ func TestTunnelProbeWarnings(t *testing.T) {
 		arrived          link.ProbeResult
 		want             string
 	}{
-		{topology.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1420}, ""},
-		{topology.LinkVXLAN, outer, outer, link.ProbeResult{Port: true, Largest: 1420}, ""},
-		{topology.LinkVXLAN, own, own, link.ProbeResult{Largest: 1420}, ""},
-		{topology.LinkWireGuard, own, own, link.ProbeResult{Largest: 1420}, "UDP port 7949 of the link is closed to host h2"},
-		{topology.LinkVXLAN, own, own, link.ProbeResult{}, "for its own firewall, COMMAND"},
-		{topology.LinkVXLAN, own, outer, link.ProbeResult{}, "behind NAT: host h2 sees it as 203.0.113.7"},
-		{topology.LinkVXLAN, outer, outer, link.ProbeResult{}, "forward and open that port"},
-		{topology.LinkWireGuard, own, own, link.ProbeResult{Port: true}, "although UDP port 7949 is open"},
-		{topology.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
+		{state.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1420}, ""},
+		{state.LinkVXLAN, outer, outer, link.ProbeResult{Port: true, Largest: 1420}, ""},
+		{state.LinkVXLAN, own, own, link.ProbeResult{Largest: 1420}, ""},
+		{state.LinkWireGuard, own, own, link.ProbeResult{Largest: 1420}, "UDP port 7949 of the link is closed to host h2"},
+		{state.LinkVXLAN, own, own, link.ProbeResult{}, "for its own firewall, COMMAND"},
+		{state.LinkVXLAN, own, outer, link.ProbeResult{}, "behind NAT: host h2 sees it as 203.0.113.7"},
+		{state.LinkVXLAN, outer, outer, link.ProbeResult{}, "forward and open that port"},
+		{state.LinkWireGuard, own, own, link.ProbeResult{Port: true}, "although UDP port 7949 is open"},
+		{state.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
 	} {
 		o := probeOutcome{
 			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, behindNAT: c.seen != own,

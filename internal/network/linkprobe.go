@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -33,7 +33,7 @@ type linkProbe struct {
 
 // probeInputs are the facts that a link probe's outcome depends on. A change of any of them triggers a new probe.
 type probeInputs struct {
-	settings   topology.NetworkSettings
+	settings   state.NetworkSettings
 	self, next names.Peer
 }
 
@@ -159,7 +159,7 @@ func (o probeOutcome) describeFault(firewallAdvice func() string) string {
 	const effect = "copies with their own network on other hosts cannot reach those here"
 	// With WireGuard, report a closed port even if tunnel traffic arrives. That traffic may pass only because a stateful
 	// firewall treats it as a reply to this host's packets.
-	closed := !o.arrived.Port && (o.arrived.Largest == 0 || o.link == topology.LinkWireGuard)
+	closed := !o.arrived.Port && (o.arrived.Largest == 0 || o.link == state.LinkWireGuard)
 	switch {
 	case closed && o.behindNAT && o.sent.Caller != o.advertised:
 		return fmt.Sprintf("this host is behind NAT: host %s sees it as %s and cannot reach it at %s, so %s; "+
@@ -180,7 +180,7 @@ func (o probeOutcome) describeFault(firewallAdvice func() string) string {
 		return ""
 	}
 
-	works := max(o.arrived.Largest, topology.MinLinkMTU)
+	works := max(o.arrived.Largest, state.MinLinkMTU)
 	return fmt.Sprintf("the link's MTU is too high: packets of %d bytes from host %s get lost and smaller ones arrive, "+
 		"so connections of copies hang; run: ganglion mesh set link_mtu=%d",
 		o.sent.MTU, o.peer, works)

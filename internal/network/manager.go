@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -88,7 +88,7 @@ func New(cfg Config) *Manager {
 	k.localCopies = &localCopyInspector{self: cfg.Mesh.Self, namesTable: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
 	k.dataPlane = newServiceDataPlane(cfg.Host, k.Wake, cfg.Logger)
 	k.link = newOverlayLink(cfg)
-	k.namePublisher = newNamePublisher(cfg.Host, topology.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
+	k.namePublisher = newNamePublisher(cfg.Host, state.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
 	k.portChecker = &portChecker{
 		mesh: cfg.Mesh, localCopies: k.localCopies, directory: cfg.Directory, warnings: cfg.Notes, sparePort: cfg.SparePort,
 		rulesChanged: make(chan struct{}, 1), outcomes: map[int]api.PortReach{},

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
@@ -92,7 +92,7 @@ func (n *namePublisher) publish(ctx context.Context, s *servicesSnapshot) (first
 	}
 	places = append(places, api.NamesDNS)
 
-	runs, err := n.resolved.RegisterZone(ctx, zone, topology.ReservedLastAddr(s.table.Range))
+	runs, err := n.resolved.RegisterZone(ctx, zone, state.ReservedLastAddr(s.table.Range))
 	if runs {
 		places = append(places, api.NamesResolved)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -124,7 +125,7 @@ func (c *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[
 	ports = ports[:min(len(ports), api.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(c.mesh.Pool.Members()), func(m gossip.Member) bool {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
-		return m.Name == c.mesh.Self.Name || m.Status != gossip.StatusAlive || level < topology.ServiceLevel
+		return m.Name == c.mesh.Self.Name || m.Status != gossip.StatusAlive || level < state.ServiceLevel
 	})
 	next, _ := slices.BinarySearchFunc(peers, c.mesh.Self.Name, func(m gossip.Member, name string) int { return cmp.Compare(m.Name, name) })
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -30,7 +30,7 @@ type CacheConfig struct {
 	// HasOutput reports whether the host keeps output of an app.
 	HasOutput func(app string) bool
 	// Fetch asks the voters for values. It may return only some of them.
-	Fetch  func(ctx context.Context, wanted []topology.SecretRef) ([]api.SecretValue, error)
+	Fetch  func(ctx context.Context, wanted []state.SecretRef) ([]api.SecretValue, error)
 	Logger *slog.Logger
 }
 
@@ -42,13 +42,13 @@ type Cache struct {
 	wake chan struct{} // cap 1: the wanted values have changed
 
 	mu        sync.Mutex
-	wanted    []topology.SecretRef
-	values    map[topology.SecretRef][]byte
-	lost      map[topology.SecretRef]bool
-	unsaved   bool                            // there are changes in memory that have not been written to disk yet
-	byApp     map[string][]topology.SecretRef // the wanted secrets, grouped by the app that declares them
-	specs     map[string]intent.App           // declarations of the apps in byApp
-	redactors map[string]*redactor            // masks that hide secret values in each app's output, by app
+	wanted    []state.SecretRef
+	values    map[state.SecretRef][]byte
+	lost      map[state.SecretRef]bool
+	unsaved   bool                         // there are changes in memory that have not been written to disk yet
+	byApp     map[string][]state.SecretRef // the wanted secrets, grouped by the app that declares them
+	specs     map[string]intent.App        // declarations of the apps in byApp
+	redactors map[string]*redactor         // masks that hide secret values in each app's output, by app
 	changed   chan struct{}
 }
 
@@ -57,7 +57,7 @@ type cacheFile struct {
 }
 
 type cachedValue struct {
-	topology.SecretRef
+	state.SecretRef
 	Sealed []byte `json:"sealed"`
 }
 
@@ -70,7 +70,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 
 	c := &Cache{
 		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{}, redactors: map[string]*redactor{},
+		values: map[state.SecretRef][]byte{}, lost: map[state.SecretRef]bool{}, redactors: map[string]*redactor{},
 	}
 
 	var file cacheFile
@@ -88,7 +88,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 }
 
 // keep stores a value in memory. The caller holds mu.
-func (c *Cache) keep(ref topology.SecretRef, value []byte) {
+func (c *Cache) keep(ref state.SecretRef, value []byte) {
 	forbidCoreDumps()
 	c.values[ref] = value
 	delete(c.lost, ref)
@@ -96,11 +96,11 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 
 // SetAssignments updates the list of secrets to cache from the host's assignments. Missing values are fetched in the background, and
 // values that are no longer needed are dropped.
-func (c *Cache) SetAssignments(s topology.HostAssignments) {
-	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
+func (c *Cache) SetAssignments(s state.HostAssignments) {
+	refs, byApp, specs := s.Secrets, map[string][]state.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
 		for _, a := range s.IncludingBackupTestCopies() {
-			version, _ := topology.PinnedSecretVersion(a.Spec, ref.Name)
+			version, _ := state.PinnedSecretVersion(a.Spec, ref.Name)
 			if app := a.Placement.App; version == ref.Version && !slices.Contains(byApp[app], ref) {
 				byApp[app], specs[app] = append(byApp[app], ref), a.Spec
 			}
@@ -117,8 +117,8 @@ func (c *Cache) SetAssignments(s topology.HostAssignments) {
 		c.updateRedactors()
 	}
 
-	maps.DeleteFunc(c.values, func(ref topology.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
-	maps.DeleteFunc(c.lost, func(ref topology.SecretRef, _ bool) bool { return !slices.Contains(refs, ref) })
+	maps.DeleteFunc(c.values, func(ref state.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
+	maps.DeleteFunc(c.lost, func(ref state.SecretRef, _ bool) bool { return !slices.Contains(refs, ref) })
 	if c.unsaved = c.unsaved || len(c.values) < had; c.unsaved || len(c.values) < len(refs) {
 		wakeup.Send(c.wake)
 	}
@@ -192,10 +192,10 @@ func (c *Cache) update(ctx context.Context) (err error) {
 	return err
 }
 
-func (c *Cache) missingValues() []topology.SecretRef {
+func (c *Cache) missingValues() []state.SecretRef {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(c.wanted), func(ref topology.SecretRef) bool { return c.values[ref] != nil })
+	return slices.DeleteFunc(slices.Clone(c.wanted), func(ref state.SecretRef) bool { return c.values[ref] != nil })
 }
 
 func (c *Cache) storeFetched(got []api.SecretValue) {
@@ -231,7 +231,7 @@ func (c *Cache) save() error {
 	return err
 }
 
-func (c *Cache) writeValues(values map[topology.SecretRef][]byte) error {
+func (c *Cache) writeValues(values map[state.SecretRef][]byte) error {
 	if len(values) == 0 {
 		return removeDurably(c.cfg.Path)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
@@ -50,7 +50,7 @@ func (c *Cache) loadRedactors() error {
 
 // dropUnusedRedactors forgets the redaction fingerprints of apps that no longer need them. An app needs them while it has logs on this
 // host, or uses a secret in the old or the new assignments. The caller holds mu.
-func (c *Cache) dropUnusedRedactors(newSecretsByApp map[string][]topology.SecretRef) {
+func (c *Cache) dropUnusedRedactors(newSecretsByApp map[string][]state.SecretRef) {
 	for app := range c.redactors {
 		if c.byApp[app] == nil && newSecretsByApp[app] == nil && !c.cfg.HasOutput(app) {
 			delete(c.redactors, app)

@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // FetchValues implements CacheConfig.Fetch. It asks this host's own vault, then the voters in turn
 // until one has all values. A voter that trails the leader may not know them yet.
-func (v *Vault) FetchValues(ctx context.Context, wanted []topology.SecretRef) ([]api.SecretValue, error) {
+func (v *Vault) FetchValues(ctx context.Context, wanted []state.SecretRef) ([]api.SecretValue, error) {
 	m := v.cfg.Mesh
 	best, err := v.Values(ctx, m.Self.Name, wanted)
 	if len(best) == len(wanted) {

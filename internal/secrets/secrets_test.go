@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -68,7 +68,7 @@ func TestKeysSurviveOneDamagedFile(t *testing.T) {
 // voters serve the values by id. An unknown id is lost.
 type voters map[string]string
 
-func (v voters) fetch(_ context.Context, wanted []topology.SecretRef) (out []api.SecretValue, _ error) {
+func (v voters) fetch(_ context.Context, wanted []state.SecretRef) (out []api.SecretValue, _ error) {
 	if v == nil {
 		return nil, errors.New("no voter answers")
 	}
@@ -148,9 +148,9 @@ func TestSecretMaskExpiresWithTheAppsLogs(t *testing.T) {
 	other := webWith("a")
 	other.Assignments[0].Placement.App = "other"
 	for i, step := range []struct {
-		assigned       topology.HostAssignments
+		assigned       state.HostAssignments
 		output, masked bool
-	}{{webWith("a"), false, true}, {topology.HostAssignments{}, false, true}, {other, true, true}, {topology.HostAssignments{}, false, false}} {
+	}{{webWith("a"), false, true}, {state.HostAssignments{}, false, true}, {other, true, true}, {state.HostAssignments{}, false, false}} {
 		hasOutput = step.output
 		c.SetAssignments(step.assigned)
 		if err := c.update(t.Context()); err != nil {
@@ -163,9 +163,9 @@ func TestSecretMaskExpiresWithTheAppsLogs(t *testing.T) {
 }
 
 // webWith returns the assignments of a copy of web, whose secret db has the value id.
-func webWith(id string) topology.HostAssignments {
-	web := topology.Assignment{Placement: topology.Placement{App: "web"}, Spec: intent.App{Secrets: map[string]intent.Secret{"db": {Version: 1}}}}
-	return topology.HostAssignments{Assignments: []topology.Assignment{web}, Secrets: []topology.SecretRef{{Name: "db", Version: 1, ID: id}}}
+func webWith(id string) state.HostAssignments {
+	web := state.Assignment{Placement: state.Placement{App: "web"}, Spec: intent.App{Secrets: map[string]intent.Secret{"db": {Version: 1}}}}
+	return state.HostAssignments{Assignments: []state.Assignment{web}, Secrets: []state.SecretRef{{Name: "db", Version: 1, ID: id}}}
 }
 
 func TestRedactorMasksSecretValues(t *testing.T) {
@@ -180,7 +180,7 @@ func TestRedactorMasksSecretValues(t *testing.T) {
 }
 
 func TestSecretThatAlsoOccursInTheAppsPublicSettingsIsNotRedacted(t *testing.T) {
-	c := &Cache{redactors: map[string]*redactor{}, values: map[topology.SecretRef][]byte{}}
+	c := &Cache{redactors: map[string]*redactor{}, values: map[state.SecretRef][]byte{}}
 	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
 		web := webWith(value)
 		web.Assignments[0].Spec.Run = intent.Run{Image: "postgres:17", Args: []string{intent.SecretValue("db-password")}}

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -46,7 +46,7 @@ func (v *Vault) keysWithIDs(ids []string) []key {
 func (v *Vault) AllKeys() [][]byte { return keyBytes(v.keys.all()) }
 
 // Readable reports whether this host has the key of a value.
-func (v *Vault) Readable(value topology.SecretValue) bool {
+func (v *Vault) Readable(value state.SecretValue) bool {
 	return findKey(v.keys.all(), value.Key) != nil
 }
 
@@ -60,11 +60,11 @@ type Sealer struct{ key key }
 
 // Sealer returns the Sealer for new values, once a majority of the voters has its key. It creates the mesh's first key
 // if there is none. Only the leader calls it.
-func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, error) {
+func (v *Vault) Sealer(ctx context.Context, st *state.State) (Sealer, error) {
 	v.sealing <- struct{}{}
 	defer func() { <-v.sealing }()
 	if len(v.keys.all()) == 0 {
-		_ = v.Fetch(ctx, topology.SecretsOf(state).Keys()) // an error is harmless, because new values can use a new key
+		_ = v.Fetch(ctx, state.SecretsOf(st).Keys()) // an error is harmless, because new values can use a new key
 	}
 	if len(v.keys.all()) == 0 {
 		if err := v.add(newKey()); err != nil {
@@ -77,16 +77,16 @@ func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, erro
 }
 
 // Seal encrypts value as the given version of the named secret.
-func (s Sealer) Seal(name string, version int, value []byte) (topology.SecretValue, error) {
+func (s Sealer) Seal(name string, version int, value []byte) (state.SecretValue, error) {
 	sealed, err := s.key.seal(name, version, value)
-	return topology.SecretValue{Version: version, ID: rand.Text(), Key: s.key.id(), Sealed: sealed}, err
+	return state.SecretValue{Version: version, ID: rand.Text(), Key: s.key.id(), Sealed: sealed}, err
 }
 
 // Reseal returns a function that re-encrypts the values of a snapshot with s. saved holds the keys of that snapshot, if
 // it has any.
-func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
+func (v *Vault) Reseal(s Sealer, saved [][]byte) state.Reseal {
 	keys := mergeKeys(v.keys.all(), saved)
-	return func(name string, value topology.SecretValue) topology.SecretValue {
+	return func(name string, value state.SecretValue) state.SecretValue {
 		opened, err := findKey(keys, value.Key).open(name, value.Version, value.Sealed)
 		if value.Key = s.key.id(); err == nil {
 			value.Sealed, err = s.key.seal(name, value.Version, opened)
@@ -100,18 +100,18 @@ func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
 
 // Values decrypts the requested secrets for a host. It returns only secrets that the host's copies use, and omits any that
 // this voter cannot provide yet.
-func (v *Vault) Values(ctx context.Context, host string, wanted []topology.SecretRef) ([]api.SecretValue, error) {
+func (v *Vault) Values(ctx context.Context, host string, wanted []state.SecretRef) ([]api.SecretValue, error) {
 	node := v.cfg.Mesh.Raft.Node()
 	if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read secrets at %s: it is not a voter in contact with the leader", v.cfg.Mesh.Self.Name)
 	}
 
-	state := node.State()
-	all := topology.SecretsOf(state)
+	st := node.State()
+	all := state.SecretsOf(st)
 	fetchErr := v.Fetch(ctx, all.Keys())
 
 	out := []api.SecretValue{}
-	for _, ref := range topology.AssignedSecrets(state, host) {
+	for _, ref := range state.AssignedSecrets(st, host) {
 		if !slices.Contains(wanted, ref) {
 			continue
 		}
@@ -127,8 +127,8 @@ func (v *Vault) Values(ctx context.Context, host string, wanted []topology.Secre
 }
 
 // Open decrypts a value of a secret for this voter's own use.
-func (v *Vault) Open(ctx context.Context, state *topology.State, name string, version int) ([]byte, error) {
-	stored, _ := topology.SecretsOf(state).Value(name, version)
+func (v *Vault) Open(ctx context.Context, st *state.State, name string, version int) ([]byte, error) {
+	stored, _ := state.SecretsOf(st).Value(name, version)
 	if stored.Key != "" {
 		if err := v.Fetch(ctx, []string{stored.Key}); err != nil && !IsLost(err) {
 			return nil, err
@@ -136,18 +136,18 @@ func (v *Vault) Open(ctx context.Context, state *topology.State, name string, ve
 	}
 	value, err := findKey(v.keys.all(), stored.Key).open(name, version, stored.Sealed)
 	if err != nil {
-		return nil, keyLostError(topology.SecretRef{Name: name, Version: version})
+		return nil, keyLostError(state.SecretRef{Name: name, Version: version})
 	}
 	return value, nil
 }
 
 // Equal reports whether the stored, encrypted value of a secret decrypts to the given plain text.
-func (v *Vault) Equal(name string, stored topology.SecretValue, value []byte) bool {
+func (v *Vault) Equal(name string, stored state.SecretValue, value []byte) bool {
 	plain, err := findKey(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)
 	return err == nil && subtle.ConstantTimeCompare(plain, value) == 1
 }
 
 // keyLostError explains a value that no voter can decrypt.
-func keyLostError(ref topology.SecretRef) error {
+func keyLostError(ref state.SecretRef) error {
 	return fmt.Errorf("read secret %v: no voter has its key; restore a snapshot that has the keys, or run ganglion secret set %s", ref, ref.Name)
 }

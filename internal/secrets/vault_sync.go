@@ -13,7 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -38,8 +38,8 @@ func (v *Vault) Run(ctx context.Context) error {
 		var needed []string
 		var err error
 		if node := v.cfg.Mesh.Raft.Node(); node != nil {
-			state := node.State()
-			changed, needed = node.Changed(state.Revision()), topology.SecretsOf(state).Keys()
+			st := node.State()
+			changed, needed = node.Changed(st.Revision()), state.SecretsOf(st).Keys()
 			err = v.Fetch(ctx, needed)
 		} else {
 			err = v.deleteKeysOnceReplicated(ctx)

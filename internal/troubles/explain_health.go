@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -144,7 +145,7 @@ func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
 			latest, text = b.At, b.describeTimeSinceBoot(c.ID+" started after host "+c.Host+" booted", v.now)
 		}
 		for _, r := range v.input.Past.restartsOfCopySince(c.ID, latest) {
-			latest, text = r.At, phrase.JoinSentences(c.ID+" was restarted "+topology.Ago(v.now.Sub(r.At))+".", r.Exit)
+			latest, text = r.At, phrase.JoinSentences(c.ID+" was restarted "+state.Ago(v.now.Sub(r.At))+".", r.Exit)
 		}
 	}
 	return text
@@ -153,7 +154,7 @@ func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
 // describeTimeSinceBoot appends the time since the boot to a prefix, as in "It booted 5 minutes ago." It adds a warning if the host had
 // not shut down cleanly.
 func (b HostBootRecord) describeTimeSinceBoot(prefix string, now time.Time) string {
-	text := prefix + " " + topology.Ago(now.Sub(b.At)) + "."
+	text := prefix + " " + state.Ago(now.Sub(b.At)) + "."
 	if !b.Clean {
 		text += " " + uncleanBootText
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -138,7 +139,7 @@ func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Fail
 		t.kind, t.detail = RolledBack, st.Version
 	}
 	if len(st.Ahead) > 0 {
-		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(topology.DescribeAppsNotRolledBack(st.Ahead)))
+		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(state.DescribeAppsNotRolledBack(st.Ahead)))
 	}
 	return t
 }
@@ -156,7 +157,7 @@ func (f troubleFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 
 	if i := slices.IndexFunc(st.Copies, startsSlowly); i >= 0 {
 		c := st.Copies[i]
-		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.FormatAsSentence(topology.FormatCopyProblem(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
+		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.FormatAsSentence(state.FormatCopyProblem(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
 		return t
 	}
 
@@ -195,7 +196,7 @@ func (f troubleFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 		c.Why = strings.TrimSuffix(c.Why, c.Remedies)
 	}
 	if !IsJob(st) {
-		t.why = topology.FormatCopyProblem(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
+		t.why = state.FormatCopyProblem(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
 	}
 	if st.Migrated {
 		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(st.Why))

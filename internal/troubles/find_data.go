@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -75,7 +76,7 @@ func isDataInUse(st topology.AppStatus, d topology.CopyData) bool {
 func (f troubleFinder) describeLateMirror(d topology.CopyData) finding {
 	m, last := d.Mirror, "No other host that answers has a mirror of "+d.Copy+"."
 	if !m.Taken.IsZero() {
-		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + topology.Ago(f.now.Sub(m.Taken)) + "."
+		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + state.Ago(f.now.Sub(m.Taken)) + "."
 	}
 	t := finding{kind: MirrorLate, since: cmp.Or(m.LateSince, f.now), why: phrase.JoinSentences(phrase.FormatAsSentence(m.Why), last), suspects: hostRefs(d.Host)}
 	for _, h := range m.Holders {
@@ -98,7 +99,7 @@ func describeLongMirrorPause(d topology.CopyData) finding {
 func (f troubleFinder) describeLateBackup(d topology.CopyData) finding {
 	b, last := d.Backup, "No backup of "+d.Copy+" in "+d.Backup.Target+" is known."
 	if !b.Taken.IsZero() {
-		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + topology.Ago(f.now.Sub(b.Taken)) + "."
+		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + state.Ago(f.now.Sub(b.Taken)) + "."
 	}
 	return finding{
 		kind: BackupLate, since: cmp.Or(b.LateSince, f.now), why: phrase.JoinSentences(phrase.FormatAsSentence(b.Why), last),
@@ -109,7 +110,7 @@ func (f troubleFinder) describeLateBackup(d topology.CopyData) finding {
 func (f troubleFinder) describeFailedTestRestore(d topology.CopyData) finding {
 	p, last := d.Backup.Proof, "No backup of "+d.Copy+" has passed."
 	if !p.Proved.IsZero() {
-		last = "Backup " + p.Snapshot + " passed " + topology.Ago(f.now.Sub(p.Proved)) + "."
+		last = "Backup " + p.Snapshot + " passed " + state.Ago(f.now.Sub(p.Proved)) + "."
 	}
 	return finding{kind: ProofFailed, since: p.Failed, why: phrase.JoinSentences(phrase.FormatAsSentence(p.Why), last)}
 }

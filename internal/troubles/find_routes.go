@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -19,7 +20,7 @@ func (f troubleFinder) findNoIngress() []finding {
 	if len(hosts) == 0 && len(f.input.Hosts) > 0 && routed {
 		return []finding{{
 			kind: NoIngress, detail: "no host is to run the ingress",
-			remedy: newRemedy("Name a host of the mesh in hosts of the ingress block:", "show", topology.IngressKey),
+			remedy: newRemedy("Name a host of the mesh in hosts of the ingress block:", "show", state.IngressKey),
 		}}
 	}
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -144,8 +145,8 @@ func (f troubleFinder) remedyForData(st topology.AppStatus, d topology.CopyData)
 
 // RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing
 // from its peers.
-func RemediesOf(st topology.AppStatus, d topology.CopyData) topology.Remedies {
-	r := topology.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
+func RemediesOf(st topology.AppStatus, d topology.CopyData) state.Remedies {
+	r := state.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
 	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // cannot fail: the leader formatted this copy id
 	if !d.Missing {
 		r.Home = d.Host

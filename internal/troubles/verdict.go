@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -232,7 +233,7 @@ func appStateReason(st topology.AppStatus) string {
 	}
 	for _, c := range st.Copies {
 		if !c.Ready && !c.Done && c.Why != "" {
-			return topology.FormatCopyProblem(c.ID, c.Host, c.Why)
+			return state.FormatCopyProblem(c.ID, c.Host, c.Why)
 		}
 	}
 	return st.Why

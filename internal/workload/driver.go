@@ -86,7 +86,7 @@ type Spec struct {
 	// Streams.Term are ignored.
 	Streams *Command `json:"-"`
 	// Empty tells a member of a clustered app why its volumes have no data. The program receives it in the environment
-	// variable GANGLION_EMPTY. It is set only if the app declares `peers = true`; see topology.EmptyCause.
+	// variable GANGLION_EMPTY. It is set only if the app declares `peers = true`; see state.EmptyCause.
 	Empty string `json:"empty,omitempty"`
 	// Once marks a job, or another copy that is never restarted. If it exits while no agent runs, the driver should keep its exit status for the next agent; see
 	// the interface ExitStatusStore.

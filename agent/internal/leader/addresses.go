@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -19,18 +20,18 @@ const maxObstacles = 3
 // Addresses returns the status of the mesh's floating IP addresses: the ingress's address, and those that reflex rules
 // claim. Each entry names the host that holds the address, or says why no host does. The result is nil while a new leader
 // still waits for host reports.
-func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
-	claims, ingress := topology.AllFloatingIPClaims(state), topology.IngressAddress(state)
+func (l *Leader) Addresses(st *state.State) (list []api.MeshAddress) {
+	claims, ingress := state.AllFloatingIPClaims(st), state.IngressAddress(st)
 	if len(claims) == 0 && ingress == "" {
 		return nil
 	}
 
-	v := floatingAddressView{state: state, obs: l.Observations(state), reports: l.reports}
+	v := floatingAddressView{state: st, obs: l.Observations(st), reports: l.reports}
 	if !v.obs.Settled {
 		return nil
 	}
 
-	if hosts := topology.IngressHosts(state); ingress != "" && len(topology.RoutesOf(state)) > 0 {
+	if hosts := state.IngressHosts(st); ingress != "" && len(state.RoutesOf(st)) > 0 {
 		a := v.describe(ingress)
 		if a.Host == "" {
 			a.Why = cmp.Or(v.ownedByHostReason(hosts), a.Why, v.noIngressHostReason(hosts))
@@ -55,8 +56,8 @@ func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
 
 // floatingAddressView finds out which host holds a claimed IP address, or why none does.
 type floatingAddressView struct {
-	state   *topology.State
-	obs     topology.Observations
+	state   *state.State
+	obs     state.Observations
 	reports *HostReports
 }
 
@@ -71,7 +72,7 @@ func (v floatingAddressView) describe(addr string) api.MeshAddress {
 	a := api.MeshAddress{Address: addr}
 	l, leased := v.state.Lease(addr)
 	o := v.obs.Leases[addr]
-	wanted := slices.ContainsFunc(v.state.Hosts(), func(h topology.Host) bool {
+	wanted := slices.ContainsFunc(v.state.Hosts(), func(h state.Host) bool {
 		return v.isReporting(h.Name) && slices.Contains(v.obs.Hosts[h.Name].Wants, addr)
 	})
 	switch live := leased && !l.Over && !o.Ended; {
@@ -140,11 +141,11 @@ func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 	case v.state.Maintenance().Vacates(host) || r.Kernel == "":
 		return "it is about to go down"
 	case r.Address != nil:
-		return topology.Clip(r.Address.Why)
+		return state.Clip(r.Address.Why)
 	case r.Ingress == nil:
 		return "it runs no ingress"
 	case !r.Ingress.Ready:
-		return topology.Clip(strings.TrimSuffix("its ingress does not answer: "+r.Ingress.Why, ": "))
+		return state.Clip(strings.TrimSuffix("its ingress does not answer: "+r.Ingress.Why, ": "))
 	}
 	return "it has yet to ask for it"
 }
@@ -152,7 +153,7 @@ func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 // unclaimedReason explains why no host has taken the floating IP address of a reflex rule. It returns "" if that is no
 // fault. An address is expected to be in use only if the rule's condition is just "app.ready" and the app should be running.
 // Rules with other conditions may simply be waiting for a failure.
-func (v floatingAddressView) unclaimedReason(c topology.FloatingIPClaim) string {
+func (v floatingAddressView) unclaimedReason(c state.FloatingIPClaim) string {
 	_, appName, _ := strings.Cut(c.Rule.Scope, ":")
 	appName, _, _ = strings.Cut(cmp.Or(appName, c.App), "/")
 	app, ok := v.state.AppEntry(appName)

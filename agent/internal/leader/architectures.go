@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // readTimeout is how long the copies of a program wait for the leader to read its package.
@@ -15,12 +15,12 @@ const readTimeout = time.Minute
 // programReader finds out which architecture each packaged program needs. It works only in a mesh whose hosts differ in
 // that, because it fetches the packages. It is safe for concurrent use.
 type programReader struct {
-	read    func(context.Context, topology.PackagedProgram) (arch string, err error)
+	read    func(context.Context, state.PackagedProgram) (arch string, err error)
 	changed func()         // called when a read has ended
 	calls   sync.WaitGroup // the reads of this term
 
 	mu    sync.Mutex
-	reads map[topology.PackagedProgram]*programRead
+	reads map[state.PackagedProgram]*programRead
 }
 
 type programRead struct {
@@ -32,7 +32,7 @@ type programRead struct {
 }
 
 // hasSeveralArchitectures reports whether the hosts differ in their architecture, as far as it is known.
-func hasSeveralArchitectures(obs topology.Observations) bool {
+func hasSeveralArchitectures(obs state.Observations) bool {
 	first := ""
 	for _, h := range obs.Hosts {
 		if first == "" {
@@ -45,25 +45,25 @@ func hasSeveralArchitectures(obs topology.Observations) bool {
 }
 
 // observe adds the programs to obs that copies may get: those of each app's current and stable version.
-func (r *programReader) observe(obs *topology.Observations, state *topology.State, now time.Time) {
+func (r *programReader) observe(obs *state.Observations, st *state.State, now time.Time) {
 	if r.read == nil || !hasSeveralArchitectures(*obs) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	obs.Programs = map[topology.PackagedProgram]topology.ProgramObs{}
-	for app := range state.AppEntries() {
+	obs.Programs = map[state.PackagedProgram]state.ProgramObs{}
+	for app := range st.AppEntries() {
 		for _, version := range []string{app.Version, app.Stable} {
-			program, ok := topology.PackagedProgramOf(app.Versions[version].Run)
+			program, ok := state.PackagedProgramOf(app.Versions[version].Run)
 			if !ok {
 				continue
 			}
 			read := r.reads[program]
 			if read != nil && read.ended && read.err == nil {
-				obs.Programs[program] = topology.ProgramObs{Arch: read.arch}
+				obs.Programs[program] = state.ProgramObs{Arch: read.arch}
 			} else if obs.Programs[program].Arch == "" { // another app may have the same program
 				unread := read == nil || !read.ended && now.Sub(read.begun) < readTimeout
-				obs.Programs[program] = topology.ProgramObs{Unread: unread, Arch: archOfStableCopy(*obs, state, app, program)}
+				obs.Programs[program] = state.ProgramObs{Unread: unread, Arch: archOfStableCopy(*obs, st, app, program)}
 			}
 		}
 	}
@@ -71,11 +71,11 @@ func (r *programReader) observe(obs *topology.Observations, state *topology.Stat
 
 // archOfStableCopy returns the architecture of a host that has a copy of a program in an app's stable version, or "". With
 // it, a new leader replaces lost copies before it has read their packages.
-func archOfStableCopy(obs topology.Observations, state *topology.State, app *topology.AppEntry, program topology.PackagedProgram) string {
-	if stable, _ := topology.PackagedProgramOf(app.Versions[app.Stable].Run); stable != program {
+func archOfStableCopy(obs state.Observations, st *state.State, app *state.AppEntry, program state.PackagedProgram) string {
+	if stable, _ := state.PackagedProgramOf(app.Versions[app.Stable].Run); stable != program {
 		return ""
 	}
-	for _, p := range state.PlacementsOf(app.Spec.Name) {
+	for _, p := range st.PlacementsOf(app.Spec.Name) {
 		if host := obs.Hosts[p.Host]; p.Version == app.Stable && host.Arch != "" && !host.Emulates {
 			return host.Arch
 		}
@@ -84,13 +84,13 @@ func archOfStableCopy(obs topology.Observations, state *topology.State, app *top
 }
 
 // startReads begins to read each program of obs that is new, and forgets those that obs lacks.
-func (r *programReader) startReads(ctx context.Context, obs topology.Observations, now time.Time) {
+func (r *programReader) startReads(ctx context.Context, obs state.Observations, now time.Time) {
 	if obs.Programs == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.reads, func(program topology.PackagedProgram, read *programRead) bool {
+	maps.DeleteFunc(r.reads, func(program state.PackagedProgram, read *programRead) bool {
 		_, needed := obs.Programs[program]
 		if !needed {
 			read.cancel()
@@ -122,5 +122,5 @@ func (r *programReader) endTerm() {
 	r.calls.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.reads, func(_ topology.PackagedProgram, read *programRead) bool { return read.err != nil })
+	maps.DeleteFunc(r.reads, func(_ state.PackagedProgram, read *programRead) bool { return read.err != nil })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
@@ -32,7 +33,7 @@ func (b *actionBudget) beginTerm() {
 }
 
 // expiredTokenGrants returns the IDs of earlier token grants that are old enough to no longer count against the rate limit.
-func (b *actionBudget) expiredTokenGrants(state *topology.State) []uint64 {
+func (b *actionBudget) expiredTokenGrants(state *state.State) []uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, now := b.clock() // read after the state, so that an age is never overestimated
@@ -48,19 +49,19 @@ func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (re
 	}
 
 	for _, s := range req.Settled {
-		if _, err := node.Apply(ctx, topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
+		if _, err := node.Apply(ctx, state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
 			return resp, err
 		}
 	}
 
-	state := node.State()
-	if resp.Hosts = len(state.Hosts()); req.Tokens == 0 {
+	st := node.State()
+	if resp.Hosts = len(st.Hosts()); req.Tokens == 0 {
 		return resp, nil
 	}
 
-	cmd := topology.Command{
-		Lend: &topology.GrantActionBudget{
-			Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: b.expiredTokenGrants(state),
+	cmd := state.Command{
+		Lend: &state.GrantActionBudget{
+			Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: state.BudgetTokenLifetime, Returned: b.expiredTokenGrants(st),
 		},
 	}
 	if req.Key != "" {
@@ -68,7 +69,7 @@ func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (re
 	}
 	// Try the command on the local state first, and commit it only if it succeeds. Otherwise many hosts asking for tokens at
 	// once would fill the Raft log with refused requests.
-	_, res := state.Apply(state.Revision()+1, cmd)
+	_, res := st.Apply(st.Revision()+1, cmd)
 	if res.Err == nil {
 		res, err = node.Apply(ctx, cmd)
 	}
@@ -77,12 +78,12 @@ func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (re
 	case err != nil:
 		return resp, err
 	case res.Err != nil && res.Err.Kind == topology.RejectLimit:
-		budget := topology.MaxActionsPerWindow(resp.Hosts)
-		resp.Why = fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, topology.BudgetWindow)
+		budget := state.MaxActionsPerWindow(resp.Hosts)
+		resp.Why = fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, state.BudgetWindow)
 	case res.Err != nil:
 		return resp, mesh.Rejection(res.Err)
 	default:
-		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, topology.BudgetTokenLifetime.Milliseconds()
+		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, state.BudgetTokenLifetime.Milliseconds()
 	}
 	return resp, nil
 }

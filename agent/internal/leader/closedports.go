@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
@@ -42,7 +42,7 @@ type portProbeReply struct {
 
 // poll fetches port probe results from a few hosts whose regular reports are not arriving. The requests run in the
 // background, so the caller must wait for c.calls after it cancels ctx.
-func (c *closedPorts) poll(ctx context.Context, obs topology.Observations, members []gossip.Member, now time.Time) {
+func (c *closedPorts) poll(ctx context.Context, obs state.Observations, members []gossip.Member, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.asked, func(_ string, at time.Time) bool { return now.Sub(at) >= reachQueryInterval })

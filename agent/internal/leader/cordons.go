@@ -7,13 +7,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // cordonedHosts returns the cordoned hosts, or nil if the mesh is frozen or ignores cordons.
-func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []string) {
+func cordonedHosts(state *state.State, obs state.Observations) (hosts []string) {
 	for name, o := range obs.Hosts {
 		if o.Cordon != "" {
 			hosts = append(hosts, name)
@@ -46,19 +47,19 @@ func (hr *HostReports) trackCordon(host string, cause topology.Cordon, now time.
 // renewableLeases returns the requested leases that the leader may renew. If the host's disk is broken, it leaves out the
 // leases of singletons that must move off the host. Such a host cannot store the order to stop, so only the expiry of the
 // lease stops the copy.
-func (l *Leader) renewableLeases(state *topology.State, req api.LeaseRequest) []topology.LeaseRef {
+func (l *Leader) renewableLeases(st *state.State, req api.LeaseRequest) []state.LeaseRef {
 	member, _ := gossip.Find(l.cfg.Mesh.Pool.Members(), req.Host)
 	if cordonOf(l.reports.Of(req.Host, time.Now()), member) != topology.CordonDisk {
 		return req.Leases
 	}
-	return slices.DeleteFunc(slices.Clone(req.Leases), func(ref topology.LeaseRef) bool {
-		return slices.ContainsFunc(state.PlacementsOf(ref.App), func(p topology.Placement) bool { return p.Host == req.Host && p.Leaving != "" })
+	return slices.DeleteFunc(slices.Clone(req.Leases), func(ref state.LeaseRef) bool {
+		return slices.ContainsFunc(st.PlacementsOf(ref.App), func(p state.Placement) bool { return p.Host == req.Host && p.Leaving != "" })
 	})
 }
 
 // emitCordons emits an event when a host cordons itself, and when it returns to service. The leader does this because the
 // host may be unable to record an event.
-func (t *publisher) emitCordons(obs topology.Observations, revision uint64, now time.Time) {
+func (t *publisher) emitCordons(obs state.Observations, revision uint64, now time.Time) {
 	changed := map[string]bool{}
 	for host, o := range obs.Hosts {
 		_, known := t.cordoned[host]

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -43,30 +44,30 @@ type Inspector struct {
 
 	mu      sync.Mutex
 	answers map[question]answer
-	lacks   map[topology.Needs]map[string]topology.Lack // made from answers, and never changed
+	lacks   map[state.Needs]map[string]state.Lack // made from answers, and never changed
 }
 
 type question struct {
-	needs topology.Needs
+	needs state.Needs
 	host  string
 }
 
 type answer struct {
-	lack topology.Lack
+	lack state.Lack
 	at   time.Time
 }
 
 // Inspect asks the hosts now. Later observations have their answers about needs. It returns, for each directory, the sorted
 // hosts on which it has files.
-func (i *Inspector) Inspect(ctx context.Context, in topology.Inquiry) (hostsWithFiles map[string][]string) {
+func (i *Inspector) Inspect(ctx context.Context, in state.Inquiry) (hostsWithFiles map[string][]string) {
 	return i.ask(ctx, i.requestsFor(in))
 }
 
 // requestsFor merges inquiries into one request for each host that is alive.
-func (i *Inspector) requestsFor(list ...topology.Inquiry) map[string]api.InspectRequest {
+func (i *Inspector) requestsFor(list ...state.Inquiry) map[string]api.InspectRequest {
 	requests, seen := map[string]api.InspectRequest{}, map[question]bool{}
 	for _, in := range list {
-		in.Needs = slices.DeleteFunc(slices.Clone(in.Needs), func(n topology.Needs) bool { return n == topology.Needs{} })
+		in.Needs = slices.DeleteFunc(slices.Clone(in.Needs), func(n state.Needs) bool { return n == state.Needs{} })
 		if len(in.Needs)+len(in.Dirs) == 0 {
 			continue
 		}
@@ -141,10 +142,10 @@ func (i *Inspector) record(host string, req api.InspectRequest, got api.Inspecti
 func (i *Inspector) publish(notBefore time.Time) {
 	i.mu.Lock()
 	maps.DeleteFunc(i.answers, func(_ question, a answer) bool { return a.at.Before(notBefore) })
-	lacks := map[topology.Needs]map[string]topology.Lack{}
+	lacks := map[state.Needs]map[string]state.Lack{}
 	for q, a := range i.answers {
 		if a.lack != "" {
-			lacks[q.needs] = map[string]topology.Lack{}
+			lacks[q.needs] = map[string]state.Lack{}
 		}
 	}
 	for q, a := range i.answers {
@@ -161,7 +162,7 @@ func (i *Inspector) publish(notBefore time.Time) {
 	}
 }
 
-func (i *Inspector) observe(obs *topology.Observations) {
+func (i *Inspector) observe(obs *state.Observations) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	obs.Lacks = i.lacks
@@ -175,7 +176,7 @@ func (i *Inspector) beginTerm() { i.lastRound, i.leaving, i.answered = time.Time
 //
 // It reports whether the planner must wait for the first answers about the apps of a host that is being emptied. That takes
 // at most two rounds. A failed host causes no such wait, because failover must not depend on the answers.
-func (i *Inspector) askIfDue(ctx context.Context, state *topology.State, obs topology.Observations, now time.Time) (mustWait bool) {
+func (i *Inspector) askIfDue(ctx context.Context, state *state.State, obs state.Observations, now time.Time) (mustWait bool) {
 	if !obs.Settled {
 		return false
 	}
@@ -199,7 +200,7 @@ func (i *Inspector) askIfDue(ctx context.Context, state *topology.State, obs top
 }
 
 // startRoundIfDue asks about the apps of the leaving hosts, and about the apps with mirrors.
-func (i *Inspector) startRoundIfDue(ctx context.Context, state *topology.State, leaving map[string]bool, every time.Duration, now time.Time) {
+func (i *Inspector) startRoundIfDue(ctx context.Context, st *state.State, leaving map[string]bool, every time.Duration, now time.Time) {
 	hosts := slices.Collect(maps.Keys(leaving))
 	hasNewHost := slices.ContainsFunc(hosts, func(host string) bool { return !i.leaving[host] })
 	if i.leaving = leaving; !hasNewHost && now.Sub(i.lastRound) < every {
@@ -208,7 +209,7 @@ func (i *Inspector) startRoundIfDue(ctx context.Context, state *topology.State, 
 
 	i.lastRound = now
 	i.publish(now.Add(-answerLifetime * every))
-	requests := i.requestsFor(append(inquiriesOfHolders(state), topology.Inquiry{Needs: state.NeedsOfCopiesOn(hosts...)})...)
+	requests := i.requestsFor(append(inquiriesOfHolders(st), state.Inquiry{Needs: st.NeedsOfCopiesOn(hosts...)})...)
 	if len(requests) == 0 {
 		i.answered = leaving
 		return
@@ -225,8 +226,8 @@ func (i *Inspector) startRoundIfDue(ctx context.Context, state *topology.State, 
 }
 
 // inquiriesOfHolders asks each holder of a mirror about the mirror's app.
-func inquiriesOfHolders(state *topology.State) (list []topology.Inquiry) {
-	for app := range state.AppEntries() {
+func inquiriesOfHolders(st *state.State) (list []state.Inquiry) {
+	for app := range st.AppEntries() {
 		var holders []string
 		for _, home := range app.Homes {
 			for _, holder := range home.Holders {
@@ -234,7 +235,7 @@ func inquiriesOfHolders(state *topology.State) (list []topology.Inquiry) {
 			}
 		}
 		if len(holders) > 0 {
-			list = append(list, topology.Inquiry{Needs: state.NeedsOfApp(app.Spec.Name), Hosts: holders})
+			list = append(list, state.Inquiry{Needs: st.NeedsOfApp(app.Spec.Name), Hosts: holders})
 		}
 	}
 	return list

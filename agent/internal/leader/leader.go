@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -52,13 +52,13 @@ type Config struct {
 	Dialer mesh.Dialer // probes hosts that look dead
 	Freeze *freeze.Manager
 	Events Events
-	Lease  topology.Timers
+	Lease  state.Timers
 	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
 	OnLead func(leads bool)                   // called when this host's term as leader begins and ends
 	// Beside runs in its own goroutine during each term as leader. Its context ends with the term.
 	Beside func(context.Context, *consensus.Node)
 	// ProgramArch fetches a package, and returns the architecture that its program needs, or "" for any.
-	ProgramArch func(context.Context, topology.PackagedProgram) (string, error)
+	ProgramArch func(context.Context, state.PackagedProgram) (string, error)
 	Guard       *panics.Guard
 	Logger      *slog.Logger
 }
@@ -113,7 +113,7 @@ func New(cfg Config) *Leader {
 		asked: map[string]time.Time{}, answers: map[string]portProbeReply{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
-	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[topology.PackagedProgram]*programRead{}}
+	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[state.PackagedProgram]*programRead{}}
 	l.inspector = &Inspector{pool: m.Pool, connections: m.Links, changed: l.reports.announceChange, answers: map[question]answer{}}
 	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
@@ -164,7 +164,7 @@ func (l *Leader) Run(ctx context.Context) error {
 			l.cfg.Guard.ReportResult(partPlanner, nil)
 			// Without a Raft server this host has no list of hosts, so it cannot detect a mass failure. Reset the failure
 			// gate, which pauses automatic moves during one.
-			l.updateFailureGate(false, false, nil, topology.Observations{}, time.Now())
+			l.updateFailureGate(false, false, nil, state.Observations{}, time.Now())
 		}
 
 		select {
@@ -182,7 +182,7 @@ func (l *Leader) Run(ctx context.Context) error {
 // trackHostHealthAsFollower keeps a follower ready to take over as leader. It tracks how long each host has been down, and whether so
 // many are down that automatic moves must pause (the failure gate). It returns true while a newly joined host has yet to
 // appear in gossip. The caller must then call it again after a delay, because no event fires if that host never appears.
-func (l *Leader) trackHostHealthAsFollower(state *topology.State, members []gossip.Member, now time.Time) (needsRecheck bool) {
+func (l *Leader) trackHostHealthAsFollower(state *state.State, members []gossip.Member, now time.Time) (needsRecheck bool) {
 	l.timers.startNewTimers(state, now)
 	obs, needsRecheck := l.reports.observeAsFollower(state.Hosts(), members, now)
 	l.forgetRemovedHostFailures(state)
@@ -235,7 +235,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.leadingTerm.Store(0)
 	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
 	defer l.cfg.Tags.Set(mesh.TagLeader, "")
-	if n := topology.RecoveryCountInLogIndex(node.State().Revision()); n > 0 {
+	if n := state.RecoveryCountInLogIndex(node.State().Revision()); n > 0 {
 		l.cfg.Tags.Set(mesh.TagRecoveries, strconv.FormatUint(n, 10))
 		defer l.cfg.Tags.Set(mesh.TagRecoveries, "")
 	}
@@ -290,45 +290,45 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 
 // runPlanner runs the planner once and proposes the resulting commands. It returns the longest allowed wait until the next run,
 // and the minimum pause that applies even if something changes.
-func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *topology.State) (maxWait, minPause time.Duration) {
-	l.publishOutbox(ctx, node, state)
-	if err := l.PublishThaw(state); err != nil {
+func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state.State) (maxWait, minPause time.Duration) {
+	l.publishOutbox(ctx, node, st)
+	if err := l.PublishThaw(st); err != nil {
 		l.log.Error("publish thaw", "error", err)
 	}
 
 	now := time.Now()
 	l.reports.resetIfLeaderStalled(now)
 	members := l.cfg.Mesh.Pool.Members()
-	l.publisher.emitMemberChanges(members, state)
+	l.publisher.emitMemberChanges(members, st)
 	frozen := l.cfg.Freeze.FreezeState()
-	l.forgetRemovedHostFailures(state)
-	obs := l.observe(state, members, frozen, now)
+	l.forgetRemovedHostFailures(st)
+	obs := l.observe(st, members, frozen, now)
 	if obs.Settled {
-		l.reachability.Store(l.reports.assessReachability(state, obs, now))
+		l.reachability.Store(l.reports.assessReachability(st, obs, now))
 		l.reachability.Load().markUnreachable(obs)
-		l.publisher.emitDiversions(l.reachability.Load().reports, obs, state.Revision(), now)
+		l.publisher.emitDiversions(l.reachability.Load().reports, obs, st.Revision(), now)
 	}
-	l.voters.cordoned = cordonedHosts(state, obs)
+	l.voters.cordoned = cordonedHosts(st, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
-		l.endExpiredFreezes(ctx, node, state, frozen)
+		l.endExpiredFreezes(ctx, node, st, frozen)
 	}
 
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.programs.startReads(ctx, obs, now)
-	awaitsAnswers := l.inspector.askIfDue(ctx, state, obs, now)
+	awaitsAnswers := l.inspector.askIfDue(ctx, st, obs, now)
 	l.inspector.observe(&obs) // answers may have arrived since obs was made
 	l.publisher.obs = obs
-	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
-	l.publisher.emitCordons(obs, state.Revision(), now)
+	l.publisher.emitSilentHostEvents(obs, l.reports, st.Revision())
+	l.publisher.emitCordons(obs, st.Revision(), now)
 	if awaitsAnswers {
 		return leaderTick, restPerItem * time.Duration(len(obs.Hosts))
 	}
 
-	setNetwork := l.tunnels.step(state, &obs, l.reports, now)
-	d := planner.Decide(state, obs)
-	l.reports.setCopiesOutOfRotation(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
-	l.updateFailureGate(d.GateShut, d.Calm, state, obs, now)
+	setNetwork := l.tunnels.step(st, &obs, l.reports, now)
+	d := planner.Decide(st, obs)
+	l.reports.setCopiesOutOfRotation(l.reports.Withdrawn().Next(d.Withdrawn, st, obs, now))
+	l.updateFailureGate(d.GateShut, d.Calm, st, obs, now)
 	// Every new leader waits until the hosts have reported; that wait needs no warning.
 	if before := l.lastDecision.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)
@@ -337,19 +337,19 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	commands := d.Commands
 	// Put the maintenance command before the planner's commands. It is valid only at the current revision, which each of
 	// those would advance.
-	if set := planner.Maintain(state, obs).Set; set != nil {
-		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
+	if set := planner.Maintain(st, obs).Set; set != nil {
+		commands = append([]state.Command{{SetMaintenance: set}}, commands...)
 	}
-	if give := planner.PlanHostSettingsRollout(state, obs, l.Voters).Give; give != nil {
-		commands = append(commands, topology.Command{GiveSettings: give})
+	if give := planner.PlanHostSettingsRollout(st, obs, l.Voters).Give; give != nil {
+		commands = append(commands, state.Command{GiveSettings: give})
 	}
 	if setNetwork != nil { // propose it last, or it would change the revision that the planner's commands expect
-		commands = append(commands, topology.Command{SetNetwork: setNetwork})
+		commands = append(commands, state.Command{SetNetwork: setNetwork})
 	}
 
-	again, proposedAll := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
+	again, proposedAll := l.proposer.propose(commands, st.Revision(), func(cmd state.Command) (state.Result, error) {
 		if l.cfg.Freeze.FreezeState() != frozen {
-			return topology.Result{}, errFreezeChanged
+			return state.Result{}, errFreezeChanged
 		}
 		l.publisher.setMoveCauses(cmd)
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -365,7 +365,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	if !proposedAll {
 		return again, minPause
 	}
-	l.publisher.emitUnplaced(d, state)
+	l.publisher.emitUnplaced(d, st)
 	maxWait = min(max(l.cfg.Mesh.Pace.ScaleByLoad(again), idlePerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat())
 	if maxWait == leaderTick {
 		maxWait = sleep.UntilNextTick(leaderTick)
@@ -378,13 +378,13 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 
 // endExpiredFreezes commits a Raft entry that lifts the freezes whose time has run out. The hosts are notified in the next
 // iteration of the leader's loop.
-func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.State) {
-	if state.LastThaw().Epoch > frozen.Epoch {
+func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, st *state.State, frozen *freeze.State) {
+	if st.LastThaw().Epoch > frozen.Epoch {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if _, err := node.Apply(ctx, topology.Command{Thaw: &topology.Thaw{Epoch: frozen.Epoch + 1, By: l.cfg.Mesh.Self.Name}}); err != nil {
+	if _, err := node.Apply(ctx, state.Command{Thaw: &state.Thaw{Epoch: frozen.Epoch + 1, By: l.cfg.Mesh.Self.Name}}); err != nil {
 		l.log.Warn("thaw a freeze whose time is over", "error", err)
 	}
 }
@@ -410,7 +410,7 @@ func (l *Leader) Decision() *planner.Decision { return l.lastDecision.Load() }
 func (l *Leader) Retire(hostID string) { l.voters.retire(hostID, time.Now()) }
 
 // RenewLeases renews leases of a host and returns those that are valid now.
-func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error) {
+func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]state.LeaseRef, error) {
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
 		req.Leases = l.renewableLeases(node.State(), req)
 	}
@@ -419,7 +419,7 @@ func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID s
 
 // PublishThaw signs the last committed thaw (the end of a freeze) and spreads it to the hosts, unless this host knows
 // it already. Every leader does this, so that a thaw survives the leader that committed it.
-func (l *Leader) PublishThaw(state *topology.State) error {
+func (l *Leader) PublishThaw(state *state.State) error {
 	t := state.LastThaw()
 	if t.Epoch <= l.cfg.Freeze.FreezeState().Thawed {
 		return nil

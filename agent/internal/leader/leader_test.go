@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // TestMassFailureStateSurvivesALeaderChange: a new leader knows that too many hosts looked dead, and for
 // how long the mesh has been calm.
 func TestMassFailureStateSurvivesALeaderChange(t *testing.T) {
-	state := topology.New()
+	st := state.New()
 	var members []gossip.Member
 	for i := range 5 {
 		name := fmt.Sprintf("h%d", i+1)
-		state, _ = state.Apply(uint64(i+1), topology.Command{EnrolHost: &topology.EnrolHost{Name: name, ID: name}})
+		st, _ = st.Apply(uint64(i+1), state.Command{EnrolHost: &state.EnrolHost{Name: name, ID: name}})
 		members = append(members, gossip.Member{Name: name, Status: gossip.StatusAlive})
 	}
 	turn := func(status gossip.Status, hosts ...int) {
@@ -30,7 +30,7 @@ func TestMassFailureStateSurvivesALeaderChange(t *testing.T) {
 	pass := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); {
 			now = now.Add(leaderTick)
-			l.trackHostHealthAsFollower(state, members, now)
+			l.trackHostHealthAsFollower(st, members, now)
 		}
 	}
 	pass(time.Minute)
@@ -49,9 +49,9 @@ func TestMassFailureStateSurvivesALeaderChange(t *testing.T) {
 	}
 	// Taking office keeps the state of the failure gate, and the time since when a host is down.
 	l.reports.beginTerm(now)
-	obs := l.reports.observe(state.Hosts(), members, now)
+	obs := l.reports.observe(st.Hosts(), members, now)
 	obs.GateShut, obs.CalmFor = l.gate.Shut, l.gate.HostsHealthyFor(now)
-	if d := planner.Decide(state, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {
+	if d := planner.Decide(st, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {
 		t.Errorf("in office: shut %v, %+v", d.GateShut, obs.Hosts["h4"])
 	}
 	pass(time.Minute + leaderTick)

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -25,7 +25,7 @@ const minRenewalEntryGap = 500 * time.Millisecond
 type leaseRenewer struct {
 	raft   *mesh.LocalRaftServer
 	clock  func() (boot string, up time.Duration)
-	timers topology.Timers
+	timers state.Timers
 
 	mu             sync.Mutex
 	renewals       leases.RenewalTracker
@@ -37,13 +37,13 @@ type leaseRenewer struct {
 
 // renewalBatch is a batch of lease renewals that one log entry commits.
 type renewalBatch struct {
-	refs  map[topology.LeaseRef]bool
+	refs  map[state.LeaseRef]bool
 	done  chan struct{}
-	state *topology.State // the state after the entry was applied; set when done is closed
-	err   error           // set if the commit failed
+	state *state.State // the state after the entry was applied; set when done is closed
+	err   error        // set if the commit failed
 }
 
-func newLeaseRenewer(raft *mesh.LocalRaftServer, clock func() (string, time.Duration), timers topology.Timers) *leaseRenewer {
+func newLeaseRenewer(raft *mesh.LocalRaftServer, clock func() (string, time.Duration), timers state.Timers) *leaseRenewer {
 	return &leaseRenewer{raft: raft, clock: clock, timers: timers, kick: make(chan struct{}, 1)}
 }
 
@@ -56,7 +56,7 @@ func (l *leaseRenewer) beginTerm(term, logEnd uint64) {
 }
 
 // observeLeaseAges returns the time since each lease was last renewed.
-func (l *leaseRenewer) observeLeaseAges(state *topology.State) map[string]topology.LeaseObs {
+func (l *leaseRenewer) observeLeaseAges(state *state.State) map[string]state.LeaseObs {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, now := l.clock() // read after the state, so that an age is never overestimated
@@ -64,7 +64,7 @@ func (l *leaseRenewer) observeLeaseAges(state *topology.State) map[string]topolo
 }
 
 // observe adds the leases to obs.
-func (l *leaseRenewer) observe(obs *topology.Observations, state *topology.State, o *HostReports) {
+func (l *leaseRenewer) observe(obs *state.Observations, state *state.State, o *HostReports) {
 	obs.Timers = l.timers
 	obs.Leases = l.observeLeaseAges(state)
 	for app, lo := range obs.Leases {
@@ -121,7 +121,7 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 		r.err = &consensus.NotLeaderError{}
 		return
 	}
-	var cmd topology.RenewLeases
+	var cmd state.RenewLeases
 	for ref := range r.refs {
 		cmd.Leases = append(cmd.Leases, ref)
 	}
@@ -129,7 +129,7 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 	// A renewal that takes longer than the lease lasts (Timers.Hold) is useless.
 	ctx, cancel := context.WithTimeout(ctx, l.timers.Hold)
 	defer cancel()
-	if _, r.err = node.Apply(ctx, topology.Command{RenewLeases: &cmd}); r.err == nil {
+	if _, r.err = node.Apply(ctx, state.Command{RenewLeases: &cmd}); r.err == nil {
 		r.state = node.State()
 		l.observeLeaseAges(r.state)
 	}
@@ -138,14 +138,14 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 // renew renews a host's leases and returns those that are valid now. Before it answers, a majority confirms that this host
 // is still the leader. Any later leader is therefore elected after the request arrived. As a new leader waits a full grace
 // period before it reassigns a lease, it cannot cut this renewal short.
-func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id string) ([]topology.LeaseRef, error) {
+func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id string) ([]state.LeaseRef, error) {
 	node := l.raft.Node()
 	if node == nil {
 		return nil, &consensus.NotLeaderError{}
 	}
 
 	before := node.State()
-	var asked []topology.LeaseRef
+	var asked []state.LeaseRef
 	for _, ref := range req.Leases {
 		lease, ok := before.Lease(ref.App)
 		if ok && lease.Token == ref.Token && lease.Host == req.Host && lease.Boot == req.Boot && (id == "" || lease.HostID == id) && !lease.Over {
@@ -177,7 +177,7 @@ func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id strin
 }
 
 // validLeases returns the leases among refs that have neither ended nor been granted again.
-func validLeases(state *topology.State, refs []topology.LeaseRef) (good []topology.LeaseRef) {
+func validLeases(state *state.State, refs []state.LeaseRef) (good []state.LeaseRef) {
 	for _, ref := range refs {
 		if lease, ok := state.Lease(ref.App); ok && lease.Token == ref.Token && !lease.Over {
 			good = append(good, ref)
@@ -188,7 +188,7 @@ func validLeases(state *topology.State, refs []topology.LeaseRef) (good []topolo
 
 // renewInMemory renews leases without a Raft log entry, and returns the Raft term in which the renewal is valid. It returns
 // false if one of the leases needs a log entry.
-func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.LeaseRef) (term uint64, ok bool) {
+func (l *leaseRenewer) renewInMemory(state *state.State, refs []state.LeaseRef) (term uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, now := l.clock()
@@ -203,11 +203,11 @@ func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.Leas
 
 // addToBatch queues lease renewals for the next Raft entry, and returns their batch. They never join a batch that is already
 // being committed. Its commit would not prove that this host was still the leader when the request arrived.
-func (l *leaseRenewer) addToBatch(refs []topology.LeaseRef) *renewalBatch {
+func (l *leaseRenewer) addToBatch(refs []state.LeaseRef) *renewalBatch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.openBatch == nil {
-		l.openBatch = &renewalBatch{refs: map[topology.LeaseRef]bool{}, done: make(chan struct{})}
+		l.openBatch = &renewalBatch{refs: map[state.LeaseRef]bool{}, done: make(chan struct{})}
 		wakeup.Send(l.kick)
 	}
 	for _, ref := range refs {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const (
@@ -42,10 +42,10 @@ func (l *Leader) AskForPaths(paths []string) {
 
 // pathsFor returns the sorted file paths that the sender of rep is to report on. It returns nil if rep already covers
 // exactly those paths.
-func (r *mountPathsToReport) pathsFor(state *topology.State, rep api.Report, now time.Time) *[]string {
+func (r *mountPathsToReport) pathsFor(st *state.State, rep api.Report, now time.Time) *[]string {
 	r.mu.Lock()
-	if state.Revision() != r.revision {
-		r.revision, r.declared = state.Revision(), topology.MountedPaths(state)
+	if st.Revision() != r.revision {
+		r.revision, r.declared = st.Revision(), state.MountedPaths(st)
 	}
 	maps.DeleteFunc(r.planned, func(_ string, until time.Time) bool { return now.After(until) })
 	paths := slices.AppendSeq(append([]string{}, r.declared...), maps.Keys(r.planned))
@@ -55,10 +55,10 @@ func (r *mountPathsToReport) pathsFor(state *topology.State, rep api.Report, now
 		return nil
 	}
 	allowed := rep.HostPaths.WithDefaults()
-	paths = slices.DeleteFunc(paths, func(p string) bool { return !allowed.Allows(p, true) && !topology.IsDevice(p) })
+	paths = slices.DeleteFunc(paths, func(p string) bool { return !allowed.Allows(p, true) && !state.IsDevice(p) })
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
-	if slices.EqualFunc(paths, rep.Paths, func(want string, has topology.HostPath) bool { return want == has.Path }) {
+	if slices.EqualFunc(paths, rep.Paths, func(want string, has state.HostPath) bool { return want == has.Path }) {
 		return nil
 	}
 	return &paths

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
@@ -91,8 +92,8 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 }
 
 // missedReportsPredicate returns a function that reports whether a host has missed its reports.
-func (n *NamesTable) missedReportsPredicate(state *topology.State) func(host string) bool {
-	observe := sync.OnceValue(func() topology.Observations { return n.reports.observe(state.Hosts(), n.pool.Members(), time.Now()) })
+func (n *NamesTable) missedReportsPredicate(st *state.State) func(host string) bool {
+	observe := sync.OnceValue(func() state.Observations { return n.reports.observe(st.Hosts(), n.pool.Members(), time.Now()) })
 	return func(host string) bool { return !mesh.IsReportRecent(observe().Hosts[host].ReportAge) }
 }
 
@@ -153,7 +154,7 @@ func (hr *HostReports) setCopiesOutOfRotation(w names.CopiesOutOfRotation) {
 }
 
 // readyCopies returns the ready copies of each host that has reported.
-func (hr *HostReports) readyCopies(state *topology.State) map[string]names.Reported {
+func (hr *HostReports) readyCopies(state *state.State) map[string]names.Reported {
 	hr.mu.Lock()
 	held := make([]api.Report, 0, len(hr.byHost))
 	for _, r := range hr.byHost {
@@ -199,7 +200,7 @@ func copyVersionLookup(copies []api.CopyReport) func(topology.CopyKey) string {
 }
 
 // addCompletedCopies adds the copies of r that have ended with success.
-func addCompletedCopies(reported names.Reported, state *topology.State, r api.Report) names.Reported {
+func addCompletedCopies(reported names.Reported, state *state.State, r api.Report) names.Reported {
 	for _, c := range r.Copies {
 		if c.Done == 0 {
 			continue
@@ -213,7 +214,7 @@ func addCompletedCopies(reported names.Reported, state *topology.State, r api.Re
 }
 
 // readyCopiesOfLegacyAgent returns the ready copies of an agent that reports no ports.
-func readyCopiesOfLegacyAgent(state *topology.State, r api.Report) (ready []names.Ready) {
+func readyCopiesOfLegacyAgent(state *state.State, r api.Report) (ready []names.Ready) {
 	for _, c := range r.Copies {
 		id, _ := workload.ParseCopyID(c.ID)
 		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Ready && c.Generation == p.Generation {

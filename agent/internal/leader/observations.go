@@ -6,7 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
@@ -14,26 +14,26 @@ import (
 )
 
 // Observations returns the input of planner.Decide, as of now.
-func (l *Leader) Observations(state *topology.State) topology.Observations {
+func (l *Leader) Observations(state *state.State) state.Observations {
 	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.FreezeState(), time.Now())
 }
 
 // observe collects the planner's input that is not in the Raft state, such as host reports, gossip status and lease ages.
 // The leader's loop, status queries and dry runs all use it, so they agree.
-func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.State, now time.Time) topology.Observations {
-	obs := l.reports.observe(state.Hosts(), members, now)
+func (l *Leader) observe(st *state.State, members []gossip.Member, frozen *freeze.State, now time.Time) state.Observations {
+	obs := l.reports.observe(st.Hosts(), members, now)
 	l.reachability.Load().markUnreachable(obs)
-	topology.MergeDeclaredLabelsInto(state, obs)
-	topology.SanitizeWorkerReports(state, obs)
+	state.MergeDeclaredLabelsInto(st, obs)
+	state.SanitizeWorkerReports(st, obs)
 	obs.GateShut, obs.CalmFor = l.failureGateState(now)
-	l.leases.observe(&obs, state, l.reports)
-	obs.Repaid = l.budget.expiredTokenGrants(state)
-	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.IsWholeMeshFrozen(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
-	l.timers.addElapsedTimes(&obs, state, now)
+	l.leases.observe(&obs, st, l.reports)
+	obs.Repaid = l.budget.expiredTokenGrants(st)
+	obs.Freeze, obs.Leader = state.Freeze{All: frozen.IsWholeMeshFrozen(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
+	l.timers.addElapsedTimes(&obs, st, now)
 	l.permittedStops.addToObservations(&obs, now)
-	l.programs.observe(&obs, state, now)
+	l.programs.observe(&obs, st, now)
 	l.inspector.observe(&obs)
-	if state.Maintenance().Active() {
+	if st.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}
 	return obs
@@ -69,7 +69,7 @@ func (l *Leader) failureGateState(now time.Time) (closed bool, healthyFor time.D
 
 // updateFailureGate stores the state of the failure gate, which closes to pause automatic moves while too many hosts are
 // unhealthy. While the gate is closed, it also records which hosts are unhealthy.
-func (l *Leader) updateFailureGate(closed, enoughHostsHealthy bool, state *topology.State, obs topology.Observations, now time.Time) {
+func (l *Leader) updateFailureGate(closed, enoughHostsHealthy bool, state *state.State, obs state.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	if l.gate.Update(closed, enoughHostsHealthy, now); !closed {
@@ -84,7 +84,7 @@ func (l *Leader) updateFailureGate(closed, enoughHostsHealthy bool, state *topol
 
 // forgetRemovedHostFailures lets automatic moves resume if they were paused because of failed hosts that have since been
 // removed from the mesh.
-func (l *Leader) forgetRemovedHostFailures(state *topology.State) {
+func (l *Leader) forgetRemovedHostFailures(state *state.State) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	if l.gate.Shut {

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -50,13 +51,13 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 // Lend grants a host rate-limit tokens for automatic actions. It exists for agents of the first release, which request a
 // token and commit the action in two separate calls. Newer agents use Permit.
 func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanResponse, error) {
-	state, denied, err := l.checkMeshAllowsActions(ctx)
+	st, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
 		return api.LoanResponse{}, err
 	}
-	inForce := func(r topology.RuleRef) bool { return state.WhyRuleMayNotAct(r, req.Host) == "" }
+	inForce := func(r state.RuleRef) bool { return st.WhyRuleMayNotAct(r, req.Host) == "" }
 	if denied == "" && len(req.For) > 0 && !slices.ContainsFunc(req.For, inForce) {
-		denied = state.WhyRuleMayNotAct(req.For[0], req.Host)
+		denied = st.WhyRuleMayNotAct(req.For[0], req.Host)
 	}
 	if denied != "" {
 		req.Tokens = 0 // grant no new tokens, but still record which earlier ones the host has used
@@ -86,7 +87,7 @@ func (l *Leader) Act(ctx context.Context, a api.ActRequest, idempotencyKey strin
 }
 
 // checkMeshAllowsActions returns the current state, and why no mesh-wide action is permitted now, or "".
-func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.State, denied string, err error) {
+func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *state.State, denied string, err error) {
 	state, err = l.cfg.Mesh.Raft.LinearizableState(ctx)
 	switch d := l.Decision(); {
 	case err != nil:
@@ -101,14 +102,14 @@ func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.St
 }
 
 // checkAction returns why one action is refused, or nil.
-func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
+func (l *Leader) checkAction(st *state.State, a api.ActRequest) error {
 	if frozen, _ := l.cfg.Freeze.FreezeState().IsAppFrozen(a.App); frozen {
 		return refusalError(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
 	}
 	if err := errors.Join(eventlog.CheckChain(a.Chain), eventlog.CheckID(a.Cause)); err != nil {
 		return refusalError(api.CodeInvalid, a, err.Error())
 	}
-	if why := state.WhyRuleMayNotAct(topology.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {
+	if why := st.WhyRuleMayNotAct(state.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {
 		return refusalError(api.CodeRejected, a, why)
 	}
 
@@ -118,9 +119,9 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	}
 	// Refuse the eviction if no other host can take the copy now. Otherwise the copy would move much later, when the reason
 	// for evicting it may be gone.
-	obs := l.Observations(state)
-	for _, key := range state.Evictable(a.App, a.N, a.Host) {
-		if why := planner.WhyNoOtherHostFits(state, obs, key); why != "" {
+	obs := l.Observations(st)
+	for _, key := range st.Evictable(a.App, a.N, a.Host) {
+		if why := planner.WhyNoOtherHostFits(st, obs, key); why != "" {
 			return api.Errorf(api.CodeRejected, "evict %s from host %s: no other host takes it: %s", key, a.Host, why)
 		}
 	}
@@ -146,15 +147,15 @@ func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, idempotency
 	return err
 }
 
-func actionCommand(a api.ActRequest) (cmd topology.Command, err error) {
-	ref := topology.RuleRef{Rule: a.Rule, Stage: a.Stage}
+func actionCommand(a api.ActRequest) (cmd state.Command, err error) {
+	ref := state.RuleRef{Rule: a.Rule, Stage: a.Stage}
 	switch a.Op {
 	case "drain_self":
-		cmd.SetDrain = &topology.SetDrain{Host: a.Host, Drain: topology.DrainDraining, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
+		cmd.SetDrain = &state.SetDrain{Host: a.Host, Drain: topology.DrainDraining, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case "evict":
-		cmd.Evict = &topology.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
+		cmd.Evict = &state.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case api.ActNote:
-		cmd.NoteAct = &topology.RecordReflexAction{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
+		cmd.NoteAct = &state.RecordReflexAction{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
 	default:
 		err = refusalError(api.CodeInvalid, a, "the leader does not know this action")
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -35,13 +36,13 @@ func (t *plannerTimers) beginTerm() {
 
 // startNewTimers starts the clock for each new move, rollout pause or other wait in the state. Followers call it, so that they know
 // the elapsed times if they become leader.
-func (t *plannerTimers) startNewTimers(state *topology.State, now time.Time) {
+func (t *plannerTimers) startNewTimers(state *state.State, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.startNewTimersLocked(state, now)
 }
 
-func (t *plannerTimers) startNewTimersLocked(state *topology.State, now time.Time) {
+func (t *plannerTimers) startNewTimersLocked(state *state.State, now time.Time) {
 	t.moves = firstSeen(t.moves, state.RebalanceMoveIndexes(), now)
 	t.waits = firstSeen(t.waits, state.CapacityWaitStartIndexes(), now)
 	t.stages = firstSeen(t.stages, state.RuleRolloutLogIndexes(), now)
@@ -75,7 +76,7 @@ func agesAt(seen map[uint64]time.Time, now time.Time) map[uint64]time.Duration {
 
 // addElapsedTimes fills in the elapsed times that the planner needs, such as how long each host has been healthy and how long ago
 // each move began.
-func (t *plannerTimers) addElapsedTimes(obs *topology.Observations, state *topology.State, now time.Time) {
+func (t *plannerTimers) addElapsedTimes(obs *state.Observations, state *state.State, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.startNewTimersLocked(state, now)

@@ -4,15 +4,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // waiting is the state of a mesh in which a rollout waits for room.
-func waiting(t *testing.T) *topology.State {
+func waiting(t *testing.T) *state.State {
 	t.Helper()
-	s, index := topology.New(), uint64(0)
-	apply := func(c topology.Command) {
+	s, index := state.New(), uint64(0)
+	apply := func(c state.Command) {
 		t.Helper()
 		index++
 		next, r := s.Apply(index, c)
@@ -23,36 +24,36 @@ func waiting(t *testing.T) *topology.State {
 	}
 	put := func(arg string) {
 		web := intent.App{Name: "web", Run: intent.Run{Command: []string{"sleep", arg}}}
-		apply(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}.Normalize()}})
+		apply(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}.Normalize()}})
 	}
-	rollout := func(change func(*topology.SetRollout)) {
+	rollout := func(change func(*state.SetRollout)) {
 		a, _ := s.App("web")
-		c := topology.SetRollout{App: "web", Rollout: a.Rollout}
+		c := state.SetRollout{App: "web", Rollout: a.Rollout}
 		change(&c)
-		apply(topology.Command{SetRollout: &c})
+		apply(state.Command{SetRollout: &c})
 	}
 	put("1")
-	rollout(func(c *topology.SetRollout) { c.Rollout.Outcome = topology.OutcomeDone })
+	rollout(func(c *state.SetRollout) { c.Rollout.Outcome = topology.OutcomeDone })
 	put("2")
-	rollout(func(c *topology.SetRollout) { c.Wait = true })
+	rollout(func(c *state.SetRollout) { c.Wait = true })
 	return s
 }
 
 // TestRolloutTimersSurviveALeaderChange: a new leader knows how long a rollout has waited, and keeps counting.
 func TestRolloutTimersSurviveALeaderChange(t *testing.T) {
-	state := waiting(t)
-	index := state.CapacityWaitStartIndexes()[0]
+	st := waiting(t)
+	index := st.CapacityWaitStartIndexes()[0]
 	var s plannerTimers
 	began := time.Now()
-	s.startNewTimers(state, began) // another leads
-	s.startNewTimers(state, began.Add(time.Minute))
+	s.startNewTimers(st, began) // another leads
+	s.startNewTimers(st, began.Add(time.Minute))
 	s.beginTerm()
-	var obs topology.Observations
-	s.addElapsedTimes(&obs, state, began.Add(90*time.Second))
+	var obs state.Observations
+	s.addElapsedTimes(&obs, st, began.Add(90*time.Second))
 	if got := obs.Waited[index]; got != 90*time.Second {
 		t.Errorf("waited %s, want 1m30s", got)
 	}
-	s.addElapsedTimes(&obs, topology.New(), began.Add(2*time.Minute))
+	s.addElapsedTimes(&obs, state.New(), began.Add(2*time.Minute))
 	if len(obs.Waited) > 0 || len(s.waits) > 0 {
 		t.Errorf("what does not wait any more is remembered: %v", s.waits)
 	}

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -30,7 +30,7 @@ type hostProber struct {
 
 // probe dials each host that looks dead, in the background, and stores the results in the host
 // reports. After ending ctx, the caller waits for p.calls.
-func (p *hostProber) probe(ctx context.Context, obs topology.Observations, members []gossip.Member, now time.Time) {
+func (p *hostProber) probe(ctx context.Context, obs state.Observations, members []gossip.Member, now time.Time) {
 	every := p.pace.Heartbeat() / 2
 	for name, h := range obs.Hosts {
 		if h.Alive || now.Sub(p.asked[name]) < every {

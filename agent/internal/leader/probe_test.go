@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/porttest"
@@ -21,7 +21,7 @@ func TestProbeDistinguishesHungFromDeadAgent(t *testing.T) {
 	}
 	defer hangs.Close()
 	ended := fmt.Sprint("127.0.0.1:", porttest.Reserve(t))
-	roster := []topology.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
+	roster := []state.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
 	members := []gossip.Member{
 		{Name: "h1", Status: gossip.StatusAlive},
 		{Name: "h2", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: hangs.Addr().String()}},

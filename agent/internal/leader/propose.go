@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -21,11 +22,11 @@ type proposer struct {
 // If replanning cannot help, or has not helped at this revision, the rejected command is skipped so that it does not block
 // the rest.
 func (p *proposer) propose(
-	cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error),
+	cmds []state.Command, revision uint64, apply func(state.Command) (state.Result, error),
 ) (replanAfter time.Duration, proposedAll bool) {
 	for _, cmd := range cmds {
 		res, err := apply(cmd)
-		if errors.Is(err, consensus.ErrNoEncoding) || errors.As(err, new(*topology.FeatureTooNewError)) {
+		if errors.Is(err, consensus.ErrNoEncoding) || errors.As(err, new(*state.FeatureTooNewError)) {
 			res.Err, err = &topology.Rejected{Kind: topology.RejectInvalid, Why: err.Error()}, nil
 		}
 		switch {

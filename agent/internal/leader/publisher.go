@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -31,11 +32,11 @@ type publisher struct {
 	// skipped holds, for each job, the last run that was reported as blocking later runs, so that the event is emitted only
 	// once per run.
 	skipped      map[string]uint64
-	lastEntry    topology.OutboxEvent  // the last outbox entry that this leader published as an event
-	publishedTo  uint64                // all outbox entries up to this log index are published
-	acked        uint64                // the last value of publishedTo that was committed to Raft
-	unackedSince time.Time             // when the oldest outbox entry that is not yet acknowledged was published
-	obs          topology.Observations // the input of the last decision
+	lastEntry    state.OutboxEvent  // the last outbox entry that this leader published as an event
+	publishedTo  uint64             // all outbox entries up to this log index are published
+	acked        uint64             // the last value of publishedTo that was committed to Raft
+	unackedSince time.Time          // when the oldest outbox entry that is not yet acknowledged was published
+	obs          state.Observations // the input of the last decision
 }
 
 func newPublisher(host string, emit func(eventlog.Draft) (events.Event, error)) *publisher {
@@ -51,7 +52,7 @@ func newPublisher(host string, emit func(eventlog.Draft) (events.Event, error)) 
 func (t *publisher) beginTerm(term, revision uint64, lastLeaderContact time.Time) {
 	t.lastMembers, t.lastLeaderHeard = nil, lastLeaderContact
 	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
-	t.lastEntry, t.publishedTo, t.acked, t.unackedSince = topology.OutboxEvent{}, 0, 0, time.Time{}
+	t.lastEntry, t.publishedTo, t.acked, t.unackedSince = state.OutboxEvent{}, 0, 0, time.Time{}
 	_, _ = t.emit(eventlog.New(eventlog.LeaderSubject(t.host), events.LeaderElected{Term: term}).With("", revision))
 }
 
@@ -60,7 +61,7 @@ func (t *publisher) emitLeaderLost(term uint64) {
 }
 
 // emitMemberChanges emits the failures and recoveries of hosts since the last call.
-func (t *publisher) emitMemberChanges(members []gossip.Member, state *topology.State) {
+func (t *publisher) emitMemberChanges(members []gossip.Member, state *state.State) {
 	if t.lastMembers != nil && len(members) > 0 && len(members) == len(t.lastList) && &members[0] == &t.lastList[0] {
 		return // same slice as last time; gossip makes a new one whenever a member changes
 	}
@@ -96,7 +97,7 @@ func (t *publisher) emitHealth(host string, data events.Payload, revision uint64
 }
 
 // setMoveCauses sets the cause of each move off an unhealthy host to that host's health event.
-func (t *publisher) setMoveCauses(c topology.Command) {
+func (t *publisher) setMoveCauses(c state.Command) {
 	if c.Place == nil {
 		return
 	}
@@ -107,7 +108,7 @@ func (t *publisher) setMoveCauses(c topology.Command) {
 
 // emitSilentHostEvents emits an event when a host that is alive in gossip stops or resumes reporting. emitMemberChanges covers the
 // hosts that gossip considers dead.
-func (t *publisher) emitSilentHostEvents(obs topology.Observations, reports *HostReports, revision uint64) {
+func (t *publisher) emitSilentHostEvents(obs state.Observations, reports *HostReports, revision uint64) {
 	var hosts []string
 	for host, o := range obs.Hosts {
 		if _, wasSuspect := t.suspectSince[host]; wasSuspect || mesh.Suspect(o) {
@@ -136,7 +137,7 @@ func (t *publisher) emitSilentHostEvents(obs topology.Observations, reports *Hos
 }
 
 // emitUnplaced emits why copies are unplaced or stay on lost hosts, each reason once.
-func (t *publisher) emitUnplaced(d planner.Decision, state *topology.State) {
+func (t *publisher) emitUnplaced(d planner.Decision, state *state.State) {
 	emitted := map[topology.CopyKey]bool{}
 	for _, u := range slices.Concat(d.Unplaced, d.Withheld) {
 		if emitted[u.Copy] {
@@ -151,7 +152,7 @@ func (t *publisher) emitUnplaced(d planner.Decision, state *topology.State) {
 
 // unplacedCause returns the ID of the event that caused a copy to be unplaced: the health event of its host, or else the
 // declaration of its app.
-func (t *publisher) unplacedCause(key topology.CopyKey, state *topology.State) string {
+func (t *publisher) unplacedCause(key topology.CopyKey, state *state.State) string {
 	if p, ok := state.Placement(key); ok && t.healthEventID[p.Host] != "" {
 		return t.healthEventID[p.Host]
 	}

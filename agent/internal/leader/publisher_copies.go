@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
 // placementChangeEvent returns the event for a copy that was placed on a host, removed from one, or moved.
-func placementChangeEvent(change topology.PlacementEvent) events.Payload {
+func placementChangeEvent(change state.PlacementEvent) events.Payload {
 	switch {
 	case change.From == "":
 		return events.AppPlaced{Host: change.To, Version: change.Version, Ports: change.Ports, Reason: placedReason(change)}
@@ -23,7 +24,7 @@ func placementChangeEvent(change topology.PlacementEvent) events.Payload {
 	return moved
 }
 
-func placedReason(change topology.PlacementEvent) string {
+func placedReason(change state.PlacementEvent) string {
 	switch {
 	case change.Why != "":
 		return change.Why
@@ -39,11 +40,11 @@ func placedReason(change topology.PlacementEvent) string {
 	return "a run is due since " + time.Unix(change.Due, 0).UTC().Format(time.RFC3339)
 }
 
-func unplacedReason(change topology.PlacementEvent) string {
+func unplacedReason(change state.PlacementEvent) string {
 	switch {
-	case change.Gone == topology.GoneApp:
+	case change.Gone == state.GoneApp:
 		return "its app was removed"
-	case change.Gone == topology.GoneHost:
+	case change.Gone == state.GoneHost:
 		return "its host was removed from the mesh"
 	case change.Why != "":
 		return change.Why
@@ -57,7 +58,7 @@ func unplacedReason(change topology.PlacementEvent) string {
 
 // jobRunEvent returns the event for the end of a job's run, or for scheduled runs that were skipped. If one long run causes
 // several skips, only the first yields an event, and the others yield nil.
-func (t *publisher) jobRunEvent(run topology.JobRunEvent) events.Payload {
+func (t *publisher) jobRunEvent(run state.JobRunEvent) events.Payload {
 	switch {
 	case run.Outcome == topology.RunDone:
 		return events.AppStopped{Reason: "its run is done: " + run.Why, RunEnded: true}

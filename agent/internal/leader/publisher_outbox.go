@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -23,7 +24,7 @@ const ackDelay = leaderTick
 
 // emitOutboxEvents publishes each new outbox entry as an event, and returns the log index up to which all are published. If
 // an event cannot be recorded, it stops and resumes there at the next call.
-func (t *publisher) emitOutboxEvents(list []topology.OutboxEvent, state *topology.State) uint64 {
+func (t *publisher) emitOutboxEvents(list []state.OutboxEvent, state *state.State) uint64 {
 	for i, f := range list {
 		if f.Index < t.lastEntry.Index || f.Index == t.lastEntry.Index && f.Nth <= t.lastEntry.Nth && t.lastEntry.Index != 0 {
 			continue
@@ -43,7 +44,7 @@ func (t *publisher) emitOutboxEvents(list []topology.OutboxEvent, state *topolog
 }
 
 // eventIDOfOutboxEntry returns the ID of the event that publishes an outbox entry, or "" for the zero Ref.
-func eventIDOfOutboxEntry(entry topology.Ref, meshID string) string {
+func eventIDOfOutboxEntry(entry state.Ref, meshID string) string {
 	if entry.Index == 0 {
 		return ""
 	}
@@ -51,14 +52,14 @@ func eventIDOfOutboxEntry(entry topology.Ref, meshID string) string {
 }
 
 // CauseID returns the event id of a cause; empty if there is none.
-func CauseID(c topology.Cause, mesh string) string {
+func CauseID(c state.Cause, mesh string) string {
 	return cmp.Or(c.Event, eventIDOfOutboxEntry(c.Fact, mesh))
 }
 
 // eventFor converts an outbox entry into an event's subject and payload. The payload is nil if no event is due. Subjects of
 // events about reflex rules contain a host name. The leader uses its own, because it may not publish under another host's
 // name.
-func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) (subject string, data events.Payload) {
+func (t *publisher) eventFor(entry state.OutboxEvent, state *state.State) (subject string, data events.Payload) {
 	switch {
 	case entry.Staged != nil:
 		return stageEvent(*entry.Staged, t.host)
@@ -94,14 +95,14 @@ func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) 
 	return eventlog.HostSubject(entry.Removed.Name), events.HostRemoved{By: entry.By, ID: entry.Removed.ID, Proved: proved, Unproved: unproved}
 }
 
-func certificateEvent(f topology.CertificateEvent) events.Payload {
+func certificateEvent(f state.CertificateEvent) events.Payload {
 	if f.Why != "" {
 		return events.MeshCertificateFailed{Name: f.Name, Reason: f.Why}
 	}
 	return events.MeshCertificateIssued{Name: f.Name, Issuer: f.Issuer, Until: time.Unix(f.Until, 0).UTC().Format(time.RFC3339)}
 }
 
-func maintenanceEvent(f topology.MaintenanceEvent, by string) events.Payload {
+func maintenanceEvent(f state.MaintenanceEvent, by string) events.Payload {
 	switch f.Outcome {
 	case "":
 		return events.HostMaintenance{Step: string(f.Step), Phase: string(f.Phase), By: by}
@@ -111,29 +112,29 @@ func maintenanceEvent(f topology.MaintenanceEvent, by string) events.Payload {
 	return events.HostMaintenanceFailed{Step: string(f.Step), Reason: f.Why}
 }
 
-func stageEvent(c topology.RuleRolloutEvent, host string) (subject string, data events.Payload) {
+func stageEvent(c state.RuleRolloutEvent, host string) (subject string, data events.Payload) {
 	rule, app := api.SplitRule(c.Rule)
 	subject = eventlog.ReflexSubject(rule, host)
-	if c.Reach == topology.ReachTaken {
+	if c.Reach == state.ReachTaken {
 		return subject, events.ReflexReverted{Rule: rule, App: app, Reason: c.Why, Former: c.Former}
 	}
 	stage := string(c.Reach)
-	if c.Reach == topology.ReachNone {
+	if c.Reach == state.ReachNone {
 		stage = "none"
 	}
 	return subject, events.ReflexStaged{Rule: rule, App: app, Stage: stage, Hosts: c.Hosts, Zone: c.Zone}
 }
 
-func (t *publisher) hostChangeEvent(entry topology.OutboxEvent) events.Payload {
+func (t *publisher) hostChangeEvent(entry state.OutboxEvent) events.Payload {
 	switch drain := "drain/" + entry.Host.Name; entry.Host.What {
-	case topology.HostDraining:
+	case state.HostDraining:
 		t.begun[drain] = entry.At
 		return events.HostDraining{By: entry.By, Copies: entry.Host.Copies}
-	case topology.HostDrained:
+	case state.HostDrained:
 		return events.HostDrained{TookMS: t.stopOperationTimerMS(drain, entry.At)}
-	case topology.HostConfigured:
+	case state.HostConfigured:
 		return events.HostConfigured{}
-	case topology.HostUndrained:
+	case state.HostUndrained:
 		delete(t.begun, drain)
 		return events.HostUndrained{By: entry.By}
 	}
@@ -148,18 +149,18 @@ func (t *publisher) hostChangeEvent(entry topology.OutboxEvent) events.Payload {
 
 // publishOutbox emits an event for each new entry in the outbox, the queue of decisions in the Raft state. Periodically it
 // flushes those events to disk, and then commits a command that removes them from the outbox.
-func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state *topology.State) {
+func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, st *state.State) {
 	t := l.publisher
-	if state.OutboxEmpty() {
+	if st.OutboxEmpty() {
 		return
 	}
 
-	list := state.UnpublishedEvents(t.lastEntry.Index)
+	list := st.UnpublishedEvents(t.lastEntry.Index)
 	if len(list) > 0 && list[0].Missed > 0 && list[0].Index > t.lastEntry.Index {
 		l.log.Error("facts dropped: decisions were made faster than they could be published, or this host could not record its events",
 			"facts", list[0].Missed, "up_to_revision", list[0].Index)
 	}
-	published := t.emitOutboxEvents(list, state)
+	published := t.emitOutboxEvents(list, st)
 
 	switch {
 	case published <= t.acked:
@@ -167,7 +168,7 @@ func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state 
 	case t.unackedSince.IsZero():
 		t.unackedSince = time.Now()
 	}
-	if time.Since(t.unackedSince) < ackDelay && !state.OutboxNeedsTrimming() {
+	if time.Since(t.unackedSince) < ackDelay && !st.OutboxNeedsTrimming() {
 		return
 	}
 
@@ -177,7 +178,7 @@ func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state 
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if _, err := node.Apply(ctx, topology.Command{Told: &topology.AckPublishedEvents{Index: published}}); err != nil {
+	if _, err := node.Apply(ctx, state.Command{Told: &state.AckPublishedEvents{Index: published}}); err != nil {
 		l.log.Debug("acknowledge published facts", "error", err)
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -43,7 +44,7 @@ func TestSuspectHostsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	see := func(alive bool, age time.Duration) {
-		tell.emitSilentHostEvents(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}},
+		tell.emitSilentHostEvents(state.Observations{Hosts: map[string]state.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}},
 			newHostReports(paceOf(5)), 1)
 	}
 	see(true, time.Second)
@@ -62,12 +63,12 @@ func TestSuspectHostsArePublished(t *testing.T) {
 
 // A new leader publishes the changes of hosts during the election, and no earlier ones.
 func TestNewLeaderEmitsEventsForHostsThatFailedDuringTheElection(t *testing.T) {
-	state := topology.New()
-	for i, c := range []topology.Command{
-		{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}},
-		{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "2"}}, {EnrolHost: &topology.EnrolHost{Name: "h3", ID: "3"}},
+	st := state.New()
+	for i, c := range []state.Command{
+		{Found: &state.InitializeMesh{MeshID: "id", Name: "main"}},
+		{EnrolHost: &state.EnrolHost{Name: "h2", ID: "2"}}, {EnrolHost: &state.EnrolHost{Name: "h3", ID: "3"}},
 	} {
-		state, _ = state.Apply(uint64(i+1), c)
+		st, _ = st.Apply(uint64(i+1), c)
 	}
 	var e ear
 	tell, vacant := newPublisher("h1", e.emit), time.Now()
@@ -76,8 +77,8 @@ func TestNewLeaderEmitsEventsForHostsThatFailedDuringTheElection(t *testing.T) {
 		{Name: "h2", Status: gossip.StatusFailed, Since: vacant.Add(time.Second)},
 		{Name: "h3", Status: gossip.StatusFailed, Since: vacant.Add(-time.Second)},
 	}
-	tell.emitMemberChanges(members, state)
-	tell.emitMemberChanges(members, state)
+	tell.emitMemberChanges(members, st)
+	tell.emitMemberChanges(members, st)
 	e.take(t, "leader.elected", "host.failed")
 }
 
@@ -85,23 +86,23 @@ func TestJobRunsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	index := uint64(8)
-	hear := func(runs ...topology.JobRunEvent) {
-		var list []topology.OutboxEvent
+	hear := func(runs ...state.JobRunEvent) {
+		var list []state.OutboxEvent
 		index++
 		for i, r := range runs {
-			list = append(list, topology.OutboxEvent{Ref: topology.Ref{Index: index, Nth: i}, Run: &r})
+			list = append(list, state.OutboxEvent{Ref: state.Ref{Index: index, Nth: i}, Run: &r})
 		}
-		tell.emitOutboxEvents(list, topology.New())
+		tell.emitOutboxEvents(list, state.New())
 	}
-	hear(topology.JobRunEvent{App: "a", Of: 3, Outcome: topology.RunDone},
-		topology.JobRunEvent{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
-		topology.JobRunEvent{App: "c", Of: 3, Outcome: topology.RunFailed})
+	hear(state.JobRunEvent{App: "a", Of: 3, Outcome: topology.RunDone},
+		state.JobRunEvent{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
+		state.JobRunEvent{App: "c", Of: 3, Outcome: topology.RunFailed})
 	e.take(t, "app.stopped", "app.needs_human", "app.stopped")
 	for _, of := range []uint64{3, 3, 3, 7, 7} {
-		hear(topology.JobRunEvent{App: "a", Of: of, Passed: "the one before it still runs", Overlap: true})
+		hear(state.JobRunEvent{App: "a", Of: of, Passed: "the one before it still runs", Overlap: true})
 	}
 	e.take(t, "app.unplaced", "app.unplaced")
-	hear(topology.JobRunEvent{App: "a", Of: 7, Passed: "missed"})
+	hear(state.JobRunEvent{App: "a", Of: 7, Passed: "missed"})
 	e.take(t, "app.unplaced")
 }
 
@@ -109,16 +110,16 @@ func TestJobRunsArePublished(t *testing.T) {
 // Decisions that could not be recorded are published later, in order.
 func TestOutboxEventsArePublishedOncePerLeader(t *testing.T) {
 	var e ear
-	tell, state := newPublisher("h1", e.emit), topology.New()
-	facts := []topology.OutboxEvent{
-		{Ref: topology.Ref{Index: 4}, Setting: &topology.SettingChange{Setting: topology.SettingRebalance, From: "off", To: "10/10m"}},
-		{Ref: topology.Ref{Index: 6}, Removed: &topology.Revocation{Name: "h2", ID: "id", Unproved: []string{mesh.ProvedFiles}}},
-		{Ref: topology.Ref{Index: 6, Nth: 1}, Copy: &topology.PlacementEvent{App: "web", From: "h2", Gone: topology.GoneHost}},
-		{Ref: topology.Ref{Index: 7}, Removed: &topology.Revocation{Name: "h3", ID: "id", Left: true}},
+	tell, st := newPublisher("h1", e.emit), state.New()
+	facts := []state.OutboxEvent{
+		{Ref: state.Ref{Index: 4}, Setting: &state.SettingChange{Setting: state.SettingRebalance, From: "off", To: "10/10m"}},
+		{Ref: state.Ref{Index: 6}, Removed: &state.Revocation{Name: "h2", ID: "id", Unproved: []string{mesh.ProvedFiles}}},
+		{Ref: state.Ref{Index: 6, Nth: 1}, Copy: &state.PlacementEvent{App: "web", From: "h2", Gone: state.GoneHost}},
+		{Ref: state.Ref{Index: 7}, Removed: &state.Revocation{Name: "h3", ID: "id", Left: true}},
 	}
-	hear := func(list []topology.OutboxEvent, upTo uint64, want ...string) {
+	hear := func(list []state.OutboxEvent, upTo uint64, want ...string) {
 		t.Helper()
-		if got := tell.emitOutboxEvents(list, state); got != upTo {
+		if got := tell.emitOutboxEvents(list, st); got != upTo {
 			t.Errorf("told up to %d, want %d", got, upTo)
 		}
 		e.take(t, want...)
@@ -138,7 +139,7 @@ func TestOutboxEventsArePublishedOncePerLeader(t *testing.T) {
 	}
 	tell.beginTerm(3, 9, time.Time{})
 	e.take(t, "leader.elected")
-	missed := append([]topology.OutboxEvent{{Ref: topology.Ref{Index: 5}, Missed: 9}}, facts[1:]...)
+	missed := append([]state.OutboxEvent{{Ref: state.Ref{Index: 5}, Missed: 9}}, facts[1:]...)
 	hear(missed, 7, "mesh.missed", "host.removed", "app.unplaced", "host.left")
 }
 
@@ -146,10 +147,10 @@ func TestOutboxEventsArePublishedOncePerLeader(t *testing.T) {
 func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
 	var told []eventlog.Draft
 	tell := newPublisher("h1", func(d eventlog.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
-	tell.emitOutboxEvents([]topology.OutboxEvent{
-		{Ref: topology.Ref{Index: 4}, Copy: &topology.PlacementEvent{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
-		{Ref: topology.Ref{Index: 5}, Host: &topology.HostEvent{Name: "h2", What: topology.HostDraining}},
-	}, topology.New())
+	tell.emitOutboxEvents([]state.OutboxEvent{
+		{Ref: state.Ref{Index: 4}, Copy: &state.PlacementEvent{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
+		{Ref: state.Ref{Index: 5}, Host: &state.HostEvent{Name: "h2", What: state.HostDraining}},
+	}, state.New())
 	if len(told) != 2 || told[0].Chain != "hot,web/flee" || told[1].Chain != "" {
 		t.Errorf("told %+v", told)
 	}
@@ -159,8 +160,8 @@ func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
 func TestInvalidOutboxEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", eventlog.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
-	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}},
-		topology.New()); told != 4 {
+	if told := tell.emitOutboxEvents([]state.OutboxEvent{{Ref: state.Ref{Index: 4}, Host: &state.HostEvent{Name: "NO NAME", What: state.HostJoined}}},
+		state.New()); told != 4 {
 		t.Errorf("told up to %d", told)
 	}
 }
@@ -173,13 +174,13 @@ func TestBlockedMovesArePublished(t *testing.T) {
 		return topology.Unplaced{Copy: topology.CopyKey{App: "web", N: n}, Reason: why}
 	}
 	d := planner.Decision{Unplaced: []topology.Unplaced{about(0, "no room")}, Withheld: []topology.Unplaced{about(0, "frozen"), about(1, "frozen")}}
-	tell.emitUnplaced(d, topology.New())
-	tell.emitUnplaced(d, topology.New())
+	tell.emitUnplaced(d, state.New())
+	tell.emitUnplaced(d, state.New())
 	e.take(t, "app.unplaced", "app.unplaced")
 }
 
 func TestEndOfAJobRunYieldsAnEvent(t *testing.T) {
-	for _, run := range []topology.JobRunEvent{{Outcome: topology.RunDone}, {Outcome: topology.RunFailed}, {Outcome: topology.RunFailed, Again: true}} {
+	for _, run := range []state.JobRunEvent{{Outcome: topology.RunDone}, {Outcome: topology.RunFailed}, {Outcome: topology.RunFailed, Again: true}} {
 		event := new(publisher).jobRunEvent(run)
 		stopped, _ := event.(events.AppStopped)
 		failed, _ := event.(events.AppNeedsHuman)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -31,11 +32,11 @@ type reachabilityVerdicts struct {
 
 // assessReachability judges the network paths that hosts have reported as doubtful. Reports of workers are ignored, because
 // several workers together could take a host out of service.
-func (hr *HostReports) assessReachability(state *topology.State, obs topology.Observations, now time.Time) *reachabilityVerdicts {
+func (hr *HostReports) assessReachability(st *state.State, obs state.Observations, now time.Time) *reachabilityVerdicts {
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
 
-	isWitness := func(h *topology.Host) bool {
+	isWitness := func(h *state.Host) bool {
 		return !h.Worker && obs.Hosts[h.Name].HasRecentReport() && obs.Hosts[h.Name].LevelsBehind == 0 && hr.byHost[h.Name].Services != nil
 	}
 	q := &reachabilityVerdicts{reports: map[string][]reach.PathReport{}}
@@ -43,7 +44,7 @@ func (hr *HostReports) assessReachability(state *topology.State, obs topology.Ob
 		if r.Services == nil || len(r.Services.Paths) == 0 {
 			continue
 		}
-		if h, ok := state.Host(name); ok && isWitness(&h) {
+		if h, ok := st.Host(name); ok && isWitness(&h) {
 			q.reports[name] = r.Services.Paths[:min(len(r.Services.Paths), reach.MaxPaths)]
 		}
 	}
@@ -52,7 +53,7 @@ func (hr *HostReports) assessReachability(state *topology.State, obs topology.Ob
 	}
 
 	var witnesses []reach.ProbingHost
-	for h := range state.EachHost() {
+	for h := range st.EachHost() {
 		if isWitness(h) {
 			witnesses = append(witnesses, reach.ProbingHost{Name: h.Name, Linked: hr.byHost[h.Name].Services.Link.Kernel && obs.Hosts[h.Name].NoNetwork == ""})
 		}
@@ -70,7 +71,7 @@ func (hr *HostReports) assessReachability(state *topology.State, obs topology.Ob
 }
 
 // markUnreachable sets HostObs.Unreachable for the hosts that the others cannot reach. v may be nil.
-func (v *reachabilityVerdicts) markUnreachable(obs topology.Observations) {
+func (v *reachabilityVerdicts) markUnreachable(obs state.Observations) {
 	if v == nil {
 		return
 	}
@@ -103,7 +104,7 @@ const maxNamedHosts = 8
 
 // emitDiversions emits an event when the first host diverts its traffic from another, and when the last one has stopped. It
 // gets the paths by the host that reports them. A host that gossip has lost has an event of its own.
-func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs topology.Observations, revision uint64, now time.Time) {
+func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs state.Observations, revision uint64, now time.Time) {
 	current := map[string]events.HostDiverted{}
 	for _, by := range slices.Sorted(maps.Keys(reports)) {
 		for _, r := range reports[by] {
@@ -132,13 +133,13 @@ func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs to
 }
 
 // unreachedHosts returns the hosts that the sender of a report cannot connect to, for HostObs.Misses.
-func unreachedHosts(r api.Report) (misses []topology.MissedHost) {
+func unreachedHosts(r api.Report) (misses []state.MissedHost) {
 	if r.Services == nil {
 		return nil
 	}
 	for _, p := range r.Services.Paths[:min(len(r.Services.Paths), reach.MaxPaths)] {
 		if !p.Port.IsValid() && p.State.IsFailing() {
-			misses = append(misses, topology.MissedHost{Host: p.Host, Link: p.Link})
+			misses = append(misses, state.MissedHost{Host: p.Host, Link: p.Link})
 		}
 	}
 	return misses

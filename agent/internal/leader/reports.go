@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -59,7 +60,7 @@ type HostReports struct {
 
 type receivedReport struct {
 	api.Report
-	paths      *topology.HostPathsObs // state of the host's mountable file paths, derived from Report
+	paths      *state.HostPathsObs // state of the host's mountable file paths, derived from Report
 	receivedAt time.Time
 	since      time.Time              // since when the host has reported without a break
 	interval   time.Duration          // the heartbeat interval that the host was given
@@ -163,7 +164,7 @@ func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) 
 	hr.selected.recordFilledRoles(r.Copies, now)
 
 	hr.byHost[r.Host] = receivedReport{
-		Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings},
+		Report: r, paths: &state.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings},
 		receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now),
 	}
 	if !ok || !sameReport(last.Report, r) {
@@ -231,7 +232,7 @@ func sameReport(a, b api.Report) bool {
 		})
 }
 
-func sameMaintenance(a, b *topology.MaintenanceReport) bool {
+func sameMaintenance(a, b *state.MaintenanceReport) bool {
 	return a == b || a != nil && b != nil && *a == *b
 }
 
@@ -242,16 +243,16 @@ func sameTransfer(a, b api.TransferReport) bool {
 }
 
 // sameMirror reports whether a and b differ only in figures that change with each update of the mirror.
-func sameMirror(a, b topology.MirrorObs) bool {
-	stableFields := func(o topology.MirrorObs) topology.MirrorObs {
+func sameMirror(a, b state.MirrorObs) bool {
+	stableFields := func(o state.MirrorObs) state.MirrorObs {
 		o.Backup.Done, o.Backup.Total = 0, 0
-		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Apart: o.Apart, Served: o.Served, Backup: o.Backup}
+		return state.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Apart: o.Apart, Served: o.Served, Backup: o.Backup}
 	}
 	return stableFields(a) == stableFields(b)
 }
 
 // sameBackupStatus reports whether a and b differ only in their byte counts.
-func sameBackupStatus(a, b topology.HomeBackup) bool {
+func sameBackupStatus(a, b state.HomeBackup) bool {
 	a.Done, a.Total, b.Done, b.Total = 0, 0, 0, 0
 	return a == b
 }
@@ -356,24 +357,24 @@ func (hr *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
 
 // observeAsFollower records and returns which hosts are alive in gossip, while another host leads. The boolean is true if a
 // newly joined host is not in gossip yet and is only assumed to be alive.
-func (hr *HostReports) observeAsFollower(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, awaitingNewHost bool) {
+func (hr *HostReports) observeAsFollower(hosts []state.Host, members []gossip.Member, now time.Time) (obs state.Observations, awaitingNewHost bool) {
 	hr.trackDownHosts(members, now)
 	all := mesh.ByName(members)
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
-	obs.Hosts = make(map[string]topology.HostObs, len(hosts))
+	obs.Hosts = make(map[string]state.HostObs, len(hosts))
 	for _, h := range hosts {
 		hr.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
 		alive := hr.isAlive(h, m, now)
 		awaitingNewHost = awaitingNewHost || alive && m.Name == ""
-		obs.Hosts[h.Name] = topology.HostObs{Alive: alive}
+		obs.Hosts[h.Name] = state.HostObs{Alive: alive}
 	}
 	return obs, awaitingNewHost
 }
 
 // noteFirstSeen notes when a host was first seen in the roster.
-func (hr *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
+func (hr *HostReports) noteFirstSeen(h state.Host, now time.Time) {
 	if _, ok := hr.firstSeenAt[h.ID]; !ok {
 		hr.firstSeenAt[h.ID] = now
 	}
@@ -381,24 +382,24 @@ func (hr *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
 
 // isAlive reports whether a host is alive in gossip. A new host that gossip does not know yet counts as alive for
 // arriveTime. Otherwise several hosts joining at once would look like a mass failure, which pauses automatic moves.
-func (hr *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
+func (hr *HostReports) isAlive(h state.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
 		return hr.isInJoinGracePeriod(h, now)
 	}
 	return m.Status == gossip.StatusAlive
 }
 
-func (hr *HostReports) isInJoinGracePeriod(h topology.Host, now time.Time) bool {
+func (hr *HostReports) isInJoinGracePeriod(h state.Host, now time.Time) bool {
 	return mesh.NormalizeReportAge(now.Sub(hr.firstSeenAt[h.ID]), hr.pace.Heartbeat()) < arriveTime
 }
 
 // observe combines the reports and the gossip state into observations for planner.Decide.
-func (hr *HostReports) observe(hosts []topology.Host, members []gossip.Member, now time.Time) topology.Observations {
+func (hr *HostReports) observe(hosts []state.Host, members []gossip.Member, now time.Time) state.Observations {
 	hr.trackDownHosts(members, now)
 	all := mesh.ByName(members)
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
-	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: hr.majorityClock(now)}
+	obs := state.Observations{Hosts: make(map[string]state.HostObs, len(hosts)), Settled: true, Now: hr.majorityClock(now)}
 	for _, h := range hosts {
 		hr.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
@@ -421,7 +422,7 @@ func copiesWithFiles(r api.Report, levelsBehind uint) map[topology.CopyKey]bool 
 	for _, key := range r.Files {
 		files[key] = true
 	}
-	if topology.WriterLevel+levelsBehind <= topology.Level {
+	if state.WriterLevel+levelsBehind <= state.Level {
 		return files
 	}
 
@@ -435,8 +436,8 @@ func copiesWithFiles(r api.Report, levelsBehind uint) map[topology.CopyKey]bool 
 }
 
 // hostObs builds the observation of one host from its gossip member and its last report. The caller holds mu.
-func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) topology.HostObs {
-	ho := topology.HostObs{
+func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) state.HostObs {
+	ho := state.HostObs{
 		Alive:     hr.isAlive(h, m, now),
 		Left:      m.Status == gossip.StatusLeft,
 		Arch:      clip.Text(m.Tags[mesh.TagArch]),
@@ -452,7 +453,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 		ho.DownFor = ho.ReportAge
 	} else {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
-		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
+		ho.LevelsBehind = uint(state.Level - min(max(level, 0), state.Level))
 	}
 
 	// Everything below needs a report, except that a cordon may also come from gossip.
@@ -472,7 +473,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, unreachedHosts(r.Report)
 	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
-		if st := r.Stored[i]; st.Bytes >= topology.MuchData || st.More || st.Scratch > 0 || st.File != "" {
+		if st := r.Stored[i]; st.Bytes >= state.MuchData || st.More || st.Scratch > 0 || st.File != "" {
 			ho.Undeclared = append(ho.Undeclared, st.App)
 		}
 	}
@@ -484,54 +485,54 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.Arch, ho.Emulates = cmp.Or(ho.Arch, ho.ImageArch), r.Emulates // an earlier release has no tag for it
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths, ho.Inodes = r.Data, r.paths, r.Inodes
-	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
+	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), state.MaxKept)], r.Free
 	// The mesh level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
 	// volumes, so that reveals level 0.
 	if m.Name == "" && !r.Volumes {
-		ho.LevelsBehind = topology.Level
+		ho.LevelsBehind = state.Level
 	}
 
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
 	if r.Services == nil || r.Services.Mode != api.ServicesKernel {
-		ho.NoNetwork = topology.NoNetworkServices
+		ho.NoNetwork = state.NoNetworkServices
 	} else if strings.Contains(m.Addr, ":") {
-		ho.NoNetwork = topology.NoNetworkIPv6
+		ho.NoNetwork = state.NoNetworkIPv6
 	} else {
-		ho.NoNetwork = topology.NoNetwork(topology.Clip(r.Services.Link.Why))
+		ho.NoNetwork = state.NoNetwork(state.Clip(r.Services.Link.Why))
 	}
-	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
+	ho.Wants = r.Wants[:min(len(r.Wants), state.MaxAddresses)]
 	ho.OwnsAddress = r.Address != nil && r.Address.Own
 
 	for _, t := range r.Transfers {
 		if ho.Transfers == nil {
-			ho.Transfers = make(map[uint64]topology.TransferObs)
+			ho.Transfers = make(map[uint64]state.TransferObs)
 		}
-		ho.Transfers[t.ID] = topology.TransferObs{Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: topology.Clip(t.Why)}
+		ho.Transfers[t.ID] = state.TransferObs{Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: state.Clip(t.Why)}
 	}
 	for _, m := range r.Mirrors {
 		if ho.Mirrors == nil {
-			ho.Mirrors = make(map[topology.CopyKey]topology.MirrorObs)
+			ho.Mirrors = make(map[topology.CopyKey]state.MirrorObs)
 		}
-		m.Why, m.Backup.Why, m.Backup.Snapshot = topology.Clip(m.Why), topology.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
-		m.Emptied = topology.DirSet(topology.Clip(string(m.Emptied)))
+		m.Why, m.Backup.Why, m.Backup.Snapshot = state.Clip(m.Why), state.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
+		m.Emptied = topology.DirSet(state.Clip(string(m.Emptied)))
 		ho.Mirrors[m.Copy] = m
 	}
 	for _, b := range r.Backups {
 		if ho.Backups == nil {
-			ho.Backups = make(map[topology.CopyKey]topology.BackupObs)
+			ho.Backups = make(map[topology.CopyKey]state.BackupObs)
 		}
-		b.Why, b.Snapshot, b.Database = topology.Clip(b.Why), clip.Text(b.Snapshot), topology.Clip(b.Database)
+		b.Why, b.Snapshot, b.Database = state.Clip(b.Why), clip.Text(b.Snapshot), state.Clip(b.Database)
 		ho.Backups[b.Copy] = b.BackupObs
 	}
 	ho.Ingress = r.Ingress != nil && r.Ingress.Ready
 	for _, t := range r.Trials {
 		if ho.Trials == nil {
-			ho.Trials = make(map[string]topology.TrialObs)
+			ho.Trials = make(map[string]state.TrialObs)
 		}
 		ho.Trials[t.App] = t.Obs(age)
 	}
 
-	ho.Copies = make(map[topology.CopyKey]topology.CopyObs, len(r.Copies))
+	ho.Copies = make(map[topology.CopyKey]state.CopyObs, len(r.Copies))
 	for _, c := range r.Copies {
 		if id, err := workload.ParseCopyID(c.ID); err == nil {
 			co := c.Obs(age)
@@ -560,9 +561,9 @@ func reportAge(age, heartbeat, downFor time.Duration) time.Duration {
 }
 
 // leaseReportedEnded reports whether the holder has reported a lease as ended for good.
-func (hr *HostReports) leaseReportedEnded(l topology.Lease) bool {
+func (hr *HostReports) leaseReportedEnded(l state.Lease) bool {
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
 	r, ok := hr.byHost[l.Host]
-	return ok && r.HostID == l.HostID && slices.Contains(r.Ended, topology.LeaseRef{App: l.App, Token: l.Token})
+	return ok && r.HostID == l.HostID && slices.Contains(r.Ended, state.LeaseRef{App: l.App, Token: l.Token})
 }

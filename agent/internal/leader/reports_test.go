@@ -7,26 +7,27 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
 // unhealthy reports whether the failure gate counts a host as unhealthy.
-func unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= mesh.MissedReport }
+func unhealthy(o state.HostObs) bool { return !o.Alive || o.ReportAge >= mesh.MissedReport }
 
 func TestJoiningHostsAreNotUnhealthy(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	begun := time.Now()
 	o.beginTerm(begun)
-	one := topology.Host{Name: "h1", ID: "1"}
+	one := state.Host{Name: "h1", ID: "1"}
 	alive := func(name string) gossip.Member { return gossip.Member{Name: name, Status: gossip.StatusAlive} }
 	o.store(api.Report{Host: "h1", HostID: "1", Boot: "a", Seq: 1}, begun)
-	o.observe([]topology.Host{one}, []gossip.Member{alive("h1")}, begun)
+	o.observe([]state.Host{one}, []gossip.Member{alive("h1")}, begun)
 
 	// Long after the election two hosts are enrolled at once.
 	now := begun.Add(time.Hour)
-	roster := []topology.Host{one, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
+	roster := []state.Host{one, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
 	obs := o.observe(roster, []gossip.Member{alive("h1"), alive("h2")}, now)
 	if h := obs.Hosts["h2"]; unhealthy(h) || h.Reported {
 		t.Errorf("in gossip, before its first report: %+v", h)
@@ -45,7 +46,7 @@ func TestJoiningHostsAreNotUnhealthy(t *testing.T) {
 	}
 
 	// A host that has failed in gossip is unhealthy, however new it is.
-	roster = append(roster, topology.Host{Name: "h4", ID: "4"})
+	roster = append(roster, state.Host{Name: "h4", ID: "4"})
 	obs = o.observe(roster, []gossip.Member{{Name: "h4", Status: gossip.StatusFailed}}, now.Add(arriveTime))
 	if h := obs.Hosts["h4"]; !unhealthy(h) {
 		t.Errorf("dead: %+v", h)
@@ -57,13 +58,13 @@ func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	now := time.Now()
 	o.beginTerm(now)
-	roster := []topology.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
+	roster := []state.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
 	var members []gossip.Member
 	for _, h := range roster {
 		members = append(members, gossip.Member{Name: h.Name, Status: gossip.StatusAlive})
 	}
 	seq := uint64(0)
-	hear := func(hosts ...topology.Host) {
+	hear := func(hosts ...state.Host) {
 		for _, h := range hosts {
 			seq++
 			o.store(api.Report{Host: h.Name, HostID: h.ID, Boot: "a", Seq: seq}, now)
@@ -135,10 +136,10 @@ func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 }
 
 func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
-	for volumes, want := range map[bool]uint{false: topology.Level, true: 0} {
+	for volumes, want := range map[bool]uint{false: state.Level, true: 0} {
 		o := newHostReports(paceOf(5))
 		o.byHost["h1"] = receivedReport{Report: api.Report{HostID: "1", Volumes: volumes}}
-		obs := o.observe([]topology.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
+		obs := o.observe([]state.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
 		if got := obs.Hosts["h1"].LevelsBehind; got != want {
 			t.Errorf("volumes %v: LevelsBehind is %d", volumes, got)
 		}
@@ -146,9 +147,9 @@ func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
 }
 
 func TestLeaderSeesHowManyFeatureLevelsAHostIsBehind(t *testing.T) {
-	for level, want := range map[string]uint{"": topology.Level, "3": topology.Level - 3, fmt.Sprint(topology.Level): 0, "1000": 0} {
+	for level, want := range map[string]uint{"": state.Level, "3": state.Level - 3, fmt.Sprint(state.Level): 0, "1000": 0} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
-		obs := newHostReports(paceOf(5)).observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
+		obs := newHostReports(paceOf(5)).observe([]state.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
 		if got := obs.Hosts["h1"].LevelsBehind; got != want {
 			t.Errorf("level %q: LevelsBehind is %v", level, got)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -43,7 +44,7 @@ func (s *permittedCopyStops) add(key topology.CopyKey, until time.Time) {
 	s.until[key] = until
 }
 
-func (s *permittedCopyStops) addToObservations(obs *topology.Observations, now time.Time) {
+func (s *permittedCopyStops) addToObservations(obs *state.Observations, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.until, func(_ topology.CopyKey, until time.Time) bool { return now.After(until) })
@@ -55,7 +56,7 @@ func (s *permittedCopyStops) addToObservations(obs *topology.Observations, now t
 
 // permitStop answers a host's request to stop one of its ready copies. The action affects only that host, so the mesh-wide
 // rate limit does not apply.
-func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.ActRequest) (api.Permit, error) {
+func (l *Leader) permitStop(ctx context.Context, state *state.State, a api.ActRequest) (api.Permit, error) {
 	if a.N == nil {
 		return api.Permit{}, refusalError(api.CodeInvalid, a, "it names no copy")
 	}
@@ -79,7 +80,7 @@ func (l *Leader) permitStop(ctx context.Context, state *topology.State, a api.Ac
 
 // answerStopRequest decides whether an app would still meet update.min_ready if the copy were stopped. It runs in the
 // leader's loop, so that it cannot race with the planner or with other such requests.
-func (l *Leader) answerStopRequest(state *topology.State, ask stopRequest) {
+func (l *Leader) answerStopRequest(state *state.State, ask stopRequest) {
 	why := "the planner of the leader has failed"
 	// The error is ignored because the guard itself reports a panic.
 	_ = l.cfg.Guard.Do(partPlanner, state, func() { why = planner.WhyMinReadyBlocksStop(state, l.Observations(state), ask.key) })

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // tunnelSetupTimeout limits how long the planner waits for a host to set up its overlay network tunnel.
@@ -19,7 +19,7 @@ type tunnelManager struct {
 // step returns a command that brings the overlay network's settings in line with the host reports, or nil if none is needed.
 // While a host is still setting up its tunnel, it also pauses placement by clearing obs.Settled. Otherwise a copy could land
 // on a host where the setup then fails.
-func (m *tunnelManager) step(state *topology.State, obs *topology.Observations, reports *HostReports, now time.Time) *topology.SetNetwork {
+func (m *tunnelManager) step(state *state.State, obs *state.Observations, reports *HostReports, now time.Time) *state.SetNetwork {
 	before := m.idle
 	if m.idle = nil; !state.NetworkInUse() {
 		return nil
@@ -44,26 +44,26 @@ func (m *tunnelManager) step(state *topology.State, obs *topology.Observations, 
 
 // networkChange returns a command that stores the hosts' new tunnel public keys, or nil if nothing changes. Once all hosts
 // have reported, the command also chooses between WireGuard and VXLAN, unless the mesh has already chosen.
-func networkChange(state *topology.State, links map[string]api.LinkReport, allReported bool) *topology.SetNetwork {
-	var c topology.SetNetwork
-	taken, hosts, link := map[string]bool{}, 0, topology.LinkWireGuard
-	for h := range state.EachHost() {
+func networkChange(st *state.State, links map[string]api.LinkReport, allReported bool) *state.SetNetwork {
+	var c state.SetNetwork
+	taken, hosts, link := map[string]bool{}, 0, state.LinkWireGuard
+	for h := range st.EachHost() {
 		taken[h.LinkKey] = true
 	}
 
-	for h := range state.EachHost() {
+	for h := range st.EachHost() {
 		r := links[h.Name]
 		if r.Kernel {
 			if hosts++; !r.WireGuard {
-				link = topology.LinkVXLAN
+				link = state.LinkVXLAN
 			}
 		}
-		if !taken[r.Key] && topology.ValidLinkKey(r.Key) { // a host with another host's key would receive that host's packets
-			c.Keys, taken[r.Key] = append(c.Keys, topology.HostWireGuardKey{Host: h.Name, ID: h.ID, Key: r.Key}), true
+		if !taken[r.Key] && state.ValidLinkKey(r.Key) { // a host with another host's key would receive that host's packets
+			c.Keys, taken[r.Key] = append(c.Keys, state.HostWireGuardKey{Host: h.Name, ID: h.ID, Key: r.Key}), true
 		}
 	}
 
-	if allReported && hosts > 1 && state.Network().Link == "" {
+	if allReported && hosts > 1 && st.Network().Link == "" {
 		c.First = link
 	}
 	if c.First == "" && c.Keys == nil {

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
 func ownNetworkWorld(t *testing.T) *statetest.World {
 	w := statetest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	w.Enrol("h1", "h2", "h3")
 	w.Put(statetest.NewApp("web", 1, func(a *intent.App) { a.Run.Network = intent.NetworkOwn }))
 	return w
@@ -28,8 +28,8 @@ func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 		complete bool
 		want     string
 	}{
-		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": {}}, true, topology.LinkWireGuard},
-		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": without}, true, topology.LinkVXLAN},
+		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": {}}, true, state.LinkWireGuard},
+		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": without}, true, state.LinkVXLAN},
 		{map[string]api.LinkReport{"h1": with, "h2": with}, false, ""},
 		{map[string]api.LinkReport{"h1": without, "removed": with}, true, ""},
 	} {
@@ -46,7 +46,7 @@ func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 func TestNoHostGetsTheTunnelKeyOfAnother(t *testing.T) {
 	w := ownNetworkWorld(t)
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	w.Must(topology.Command{SetNetwork: networkChange(w.State, map[string]api.LinkReport{"h2": {Key: key}}, true)})
+	w.Must(state.Command{SetNetwork: networkChange(w.State, map[string]api.LinkReport{"h2": {Key: key}}, true)})
 	if h, _ := w.State.Host("h2"); h.LinkKey != key {
 		t.Errorf("h2 has the key %q", h.LinkKey)
 	}
@@ -66,7 +66,7 @@ func TestSchedulingWaitsBrieflyForTunnelSetup(t *testing.T) {
 	}
 	var k tunnelManager
 	for _, after := range []time.Duration{0, tunnelSetupTimeout - 1, tunnelSetupTimeout, time.Hour} {
-		obs := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{"h3": {Alive: true}}}
+		obs := state.Observations{Settled: true, Hosts: map[string]state.HostObs{"h3": {Alive: true}}}
 		c := k.step(w.State, &obs, reports, begun.Add(after))
 		if over := after >= tunnelSetupTimeout; obs.Settled != over || (c != nil) != over {
 			t.Errorf("after %v: settled %t, change %+v", after, obs.Settled, c)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -95,13 +96,13 @@ func (v *voterManager) reconcile(ctx context.Context, node *consensus.Node, term
 
 // recordSecretReaders marks each host that runs a Raft server as having had access to all secrets. When such a host is later
 // removed, the operator can then be shown which secrets it could read.
-func (v *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, state *topology.State) {
-	if topology.SecretsOf(state).Len() == 0 {
+func (v *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, st *state.State) {
+	if state.SecretsOf(st).Len() == 0 {
 		return
 	}
 	for _, m := range v.pool.Tagged(mesh.TagRaftID) {
-		if h, ok := state.Host(m.Name); ok && !h.HadSecretKey && !h.Worker {
-			if _, err := node.Apply(ctx, topology.Command{ShareSecrets: &topology.ShareSecrets{Host: h.Name}}); err != nil {
+		if h, ok := st.Host(m.Name); ok && !h.HadSecretKey && !h.Worker {
+			if _, err := node.Apply(ctx, state.Command{ShareSecrets: &state.ShareSecrets{Host: h.Name}}); err != nil {
 				v.log.Debug("record a host that has the keys of secrets", "host", h.Name, "error", err)
 			}
 		}
@@ -120,15 +121,15 @@ func hostsOf(servers []string, candidates []consensus.Candidate) string {
 }
 
 // candidates lists every host of the mesh that may run a Raft voter.
-func (v *voterManager) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
+func (v *voterManager) candidates(st *state.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
 	all := v.pool.Members()
 	members := mesh.ByName(all)
 	v.portBlockedSince = updateFirstSeenTimes(v.portBlockedSince, v.ports.hostsWithBlockedMeshPort(all, now), now)
 	keys := v.tags.Snapshot()[mesh.TagSecretKeys]
-	maintenance := state.Maintenance()
+	maintenance := st.Maintenance()
 
 	var out []consensus.Candidate
-	for _, h := range state.Hosts() {
+	for _, h := range st.Hosts() {
 		m, known := members[h.Name]
 		r, reported := v.reports.Of(h.Name, now).LastKnown()
 		if h.Worker || reported && r.Voter == "never" {
@@ -136,7 +137,7 @@ func (v *voterManager) candidates(state *topology.State, servers []consensus.Pee
 		}
 		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest level
 		id := mesh.RaftServerIDOf(m, h.ID)
-		if state.FeatureLevel() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
+		if st.FeatureLevel() >= state.AccessLevel && isUnlistedLegacyServer(id, servers) {
 			// Pretend that the server runs the oldest release, so that the leader stops it. The host can then start a fresh
 			// one.
 			level = 0
@@ -184,7 +185,7 @@ func earlier(a, b time.Time) time.Time {
 
 // sendOrder orders a host to start or stop its Raft server; the next reconcile sees the result. It runs in the background,
 // so that a hung host does not delay decisions. After ending ctx, the caller waits for v.calls.
-func (v *voterManager) sendOrder(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
+func (v *voterManager) sendOrder(ctx context.Context, state *state.State, host string, req api.VoterRequest, now time.Time) {
 	m, ok := gossip.Find(v.pool.Members(), host)
 	if !ok || m.Status != gossip.StatusAlive || !v.backoff.shouldSendRequest(host, req.Run, m.Since, now) {
 		return

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
@@ -30,13 +30,13 @@ type Config struct {
 	Tags   *mesh.Tags
 	Dialer mesh.Dialer
 	// Secret decrypts a value of a secret. It needs no leader.
-	Secret func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
+	Secret func(ctx context.Context, state *state.State, name string, version int) ([]byte, error)
 	// Read returns the state of the mesh as the dashboard would read it from this leader. It returns false while the leader
 	// still waits for the hosts' reports.
-	Read func(context.Context, *topology.State) (troubles.Input, bool)
+	Read func(context.Context, *state.State) (troubles.Input, bool)
 	// Load and Save persist the alerts that this host sends without a leader, by notify declaration.
-	Load   func() map[string][]topology.Alert
-	Save   func(map[string][]topology.Alert) error
+	Load   func() map[string][]state.Alert
+	Save   func(map[string][]state.Alert) error
 	Guard  *panics.Guard
 	Logger *slog.Logger
 }
@@ -53,16 +53,16 @@ func New(cfg Config) *Notifier {
 }
 
 // Test sends one test message to the webhook of the named notify block.
-func (n *Notifier) Test(ctx context.Context, state *topology.State, name string) error {
-	x, ok := topology.NotifyOf(state, name)
+func (n *Notifier) Test(ctx context.Context, st *state.State, name string) error {
+	x, ok := state.NotifyOf(st, name)
 	if !ok {
-		return mesh.Rejection(topology.UnknownNotify("test", name))
+		return mesh.Rejection(state.UnknownNotify("test", name))
 	}
-	err := n.post(ctx, state, x.Spec, func(spec intent.Notify) webhook.Message {
+	err := n.post(ctx, st, x.Spec, func(spec intent.Notify) webhook.Message {
 		if spec.Heartbeat != 0 {
-			return alerts.Heartbeat(state.MeshName(), spec, time.Now())
+			return alerts.Heartbeat(st.MeshName(), spec, time.Now())
 		}
-		return alerts.Test(state.MeshName(), spec, time.Now())
+		return alerts.Test(st.MeshName(), spec, time.Now())
 	})
 	if err != nil {
 		return api.Errorf(api.CodeRejected, "test notify %s: %v", name, err)
@@ -71,14 +71,14 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 }
 
 // deliver posts the alerts that are due, and paces the next post.
-func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
+func (n *Notifier) deliver(ctx context.Context, st *state.State, spec intent.Notify, t *alerts.Tracker, due []state.Alert) error {
 	// Another notify block already sends these alerts to the same webhook. Mark them as sent, so that they are not repeated
 	// if that block is deleted.
-	if x, _ := topology.NotifyOf(state, spec.Name); x.IsDuplicateWebhook(state) {
+	if x, _ := state.NotifyOf(st, spec.Name); x.IsDuplicateWebhook(st) {
 		t.ScheduleNextPost(time.Now(), time.Duration(spec.After), true)
 		return nil
 	}
-	err := n.post(ctx, state, spec, func(spec intent.Notify) webhook.Message { return alerts.Message(state.MeshName(), spec, due) })
+	err := n.post(ctx, st, spec, func(spec intent.Notify) webhook.Message { return alerts.Message(st.MeshName(), spec, due) })
 	t.ScheduleNextPost(time.Now(), time.Duration(spec.After), err == nil)
 	if err == nil {
 		n.cfg.Logger.Info("message sent to a webhook", "notify", spec.Name, "troubles", len(due))
@@ -89,7 +89,7 @@ func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec inte
 }
 
 // post sends one message to the webhook of spec. Its error contains no part of the URL, which may be secret.
-func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
+func (n *Notifier) post(ctx context.Context, state *state.State, spec intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
 	value, err := n.secretValue(ctx, state, spec.URLSecret)
 	if err != nil {
 		return err
@@ -116,12 +116,12 @@ func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.
 }
 
 // secretValue returns the current value of a secret, or nil for an empty name.
-func (n *Notifier) secretValue(ctx context.Context, state *topology.State, name string) ([]byte, error) {
+func (n *Notifier) secretValue(ctx context.Context, st *state.State, name string) ([]byte, error) {
 	if name == "" {
 		return nil, nil
 	}
-	secret, _ := topology.SecretsOf(state).Get(name)
-	return n.cfg.Secret(ctx, state, name, secret.Current)
+	secret, _ := state.SecretsOf(st).Get(name)
+	return n.cfg.Secret(ctx, st, name, secret.Current)
 }
 
 // describePostError describes a failed post in fixed words, because the error itself or the response body may quote the
@@ -157,7 +157,7 @@ func describePostError(err error) string {
 
 // alertPollInterval returns how often to look for troubles in the mesh. It follows from the shortest alert delay or heartbeat
 // interval among the given webhooks.
-func alertPollInterval(list []topology.Notify) time.Duration {
+func alertPollInterval(list []state.Notify) time.Duration {
 	after := time.Hour
 	for _, x := range list {
 		after = min(after, x.Spec.After.Std(), cmp.Or(x.Spec.Heartbeat.Std(), after))
@@ -167,7 +167,7 @@ func alertPollInterval(list []topology.Notify) time.Duration {
 
 // keepEntryPerNotify returns a map with exactly one entry for each notify block, keyed by name. Existing entries are reused,
 // and missing ones are allocated.
-func keepEntryPerNotify[T any](existing map[string]*T, list []topology.Notify) map[string]*T {
+func keepEntryPerNotify[T any](existing map[string]*T, list []state.Notify) map[string]*T {
 	out := map[string]*T{}
 	for _, x := range list {
 		if out[x.Spec.Name] = existing[x.Spec.Name]; out[x.Spec.Name] == nil {

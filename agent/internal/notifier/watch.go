@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -22,15 +22,15 @@ const electionTime = 5 * time.Second
 // disk, because nothing can be committed without a leader.
 type leaderLossWatcher struct {
 	*Notifier
-	ownAlerts map[string][]topology.Alert        // the alerts that this host has raised, by name of the notify declaration
+	ownAlerts map[string][]state.Alert           // the alerts that this host has raised, by name of the notify declaration
 	watches   map[string]*alerts.NoLeaderTracker // keyed by name of the notify declaration
-	state     *topology.State                    // the last state that this host's Raft server had
+	state     *state.State                       // the last state that this host's Raft server had
 }
 
 // Run watches for the loss of the leader until ctx ends. It sleeps while this host has no Raft server, or that server has a
 // leader.
 func (n *Notifier) Run(ctx context.Context) error {
-	w := &leaderLossWatcher{Notifier: n, ownAlerts: map[string][]topology.Alert{}}
+	w := &leaderLossWatcher{Notifier: n, ownAlerts: map[string][]state.Alert{}}
 	maps.Copy(w.ownAlerts, n.cfg.Load())
 	for ctx.Err() == nil {
 		moved, elected := n.cfg.Mesh.Raft.Changed(), (<-chan struct{})(nil)
@@ -42,7 +42,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 			sleep.For(ctx, w.step(ctx))
 		case w.lacksLeader():
 			if sleep.For(ctx, electionTime) && w.lacksLeader() {
-				w.state = topology.New()
+				w.state = state.New()
 			}
 		default:
 			w.state, w.watches = nil, nil
@@ -83,9 +83,9 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 		return electionTime
 	}
 
-	list := slices.DeleteFunc(slices.Clone(topology.NotifiesOf(w.state)), func(x topology.Notify) bool { return x.Spec.Heartbeat != 0 })
+	list := slices.DeleteFunc(slices.Clone(state.NotifiesOf(w.state)), func(x state.Notify) bool { return x.Spec.Heartbeat != 0 })
 	for name := range w.ownAlerts {
-		if _, ok := topology.NotifyOf(w.state, name); !ok {
+		if _, ok := state.NotifyOf(w.state, name); !ok {
 			w.saveAlerts(name, nil)
 		}
 	}
@@ -105,7 +105,7 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 // leaderPresence collects the input for deciding whether to send a "no leader" alert. The local Raft server's view is not
 // enough, because a single broken connection can mislead it. The leader still counts as present if gossip shows it alive, or
 // if this host's reports reach it.
-func (w *leaderLossWatcher) leaderPresence(known *topology.State) alerts.LeaderStatus {
+func (w *leaderLossWatcher) leaderPresence(known *state.State) alerts.LeaderStatus {
 	m := w.cfg.Mesh
 	other := func(h gossip.Member) bool { return h.Name != m.Self.Name }
 	s := alerts.LeaderStatus{Planned: known.Maintenance().Active(), Covered: !w.hasSentAlert() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
@@ -124,7 +124,7 @@ func (w *leaderLossWatcher) leaderPresence(known *topology.State) alerts.LeaderS
 // hasSentAlert reports whether a webhook has received the no-leader alert from this host, and not yet its resolution.
 func (w *leaderLossWatcher) hasSentAlert() bool {
 	for _, list := range w.ownAlerts {
-		if slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Sent }) {
+		if slices.ContainsFunc(list, func(a state.Alert) bool { return a.Sent }) {
 			return true
 		}
 	}
@@ -143,7 +143,7 @@ func (w *leaderLossWatcher) gossipAlertSent() {
 
 // saveAlerts writes one webhook's open alerts to this host's disk. A failed write is only logged: a full disk may be the
 // very problem to report, and must not hold back the message.
-func (w *leaderLossWatcher) saveAlerts(name string, list []topology.Alert) {
+func (w *leaderLossWatcher) saveAlerts(name string, list []state.Alert) {
 	if slices.Equal(w.ownAlerts[name], list) {
 		return
 	}

@@ -4,11 +4,12 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // describePlan summarizes for the user what a quorum recovery changes, by comparing the mesh's state before and after it.
-func (r *Recoverer) describePlan(before, after *topology.State, c topology.QuorumRecovery) api.QuorumPlan {
+func (r *Recoverer) describePlan(before, after *state.State, c state.QuorumRecovery) api.QuorumPlan {
 	plan := api.QuorumPlan{
 		Mesh: after.MeshName(), Host: r.cfg.Mesh.Self.Name, Lost: []string{}, Adopted: []topology.Adoption{}, Replaced: []topology.CopyKey{},
 		Stranded: []api.StrandedCopy{}, Leases: []string{}, LostSecrets: []string{},
@@ -48,11 +49,11 @@ func (r *Recoverer) describePlan(before, after *topology.State, c topology.Quoru
 		}
 	}
 
-	for _, x := range topology.SecretsOf(after).UserDefined() {
+	for _, x := range state.SecretsOf(after).UserDefined() {
 		if v, _ := x.Value(x.Current); !r.cfg.Vault.Readable(v) {
 			plan.LostSecrets = append(plan.LostSecrets, x.Name)
 		}
 	}
-	slices.SortFunc(plan.Replaced, topology.CompareKeys)
+	slices.SortFunc(plan.Replaced, state.CompareKeys)
 	return plan
 }

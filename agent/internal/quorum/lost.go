@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -30,7 +30,7 @@ func (r *Recoverer) awaitHostsDownInGossip(ctx context.Context, names []string) 
 	errs := make([]error, len(alive))
 	forEachInParallel(len(alive), func(i int) {
 		h := alive[i]
-		errs[i] = r.checkHostUnreachable(ctx, topology.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
+		errs[i] = r.checkHostUnreachable(ctx, state.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return err
@@ -56,13 +56,13 @@ func (r *Recoverer) awaitHostsDownInGossip(ctx context.Context, names []string) 
 }
 
 // confirmLost returns the named hosts. It fails if the mesh does not know one of them, or if one answers this host.
-func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *topology.State, names []string) ([]topology.Host, error) {
+func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *state.State, names []string) ([]state.Host, error) {
 	members := mesh.ByName(r.cfg.Mesh.Pool.Members())
-	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
+	lost, errs := make([]state.Host, len(names)), make([]error, len(names))
 	forEachInParallel(len(names), func(i int) {
 		h, enrolled := logged.Host(names[i])
 		if gone, ok := logged.RevocationByHostName(names[i]); !enrolled {
-			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
+			h = state.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
 			if ok && h.ID == "" {
 				h.ID = gone.ID
 			}
@@ -83,7 +83,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 }
 
 // checkHostUnreachable refuses the recovery if h answers at addr.
-func (r *Recoverer) checkHostUnreachable(ctx context.Context, h topology.Host, addr string) error {
+func (r *Recoverer) checkHostUnreachable(ctx context.Context, h state.Host, addr string) error {
 	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.HostIDAt(ctx, addr) == h.ID {
 		return refusalf("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
 	}

@@ -1,5 +1,5 @@
 // Package quorum recovers a mesh that has permanently lost most of its voters. It surveys all hosts, and the host with
-// the most complete Raft log continues as the only voter. topology.State.RebuildAfterQuorumLoss merges the survey into the state. See
+// the most complete Raft log continues as the only voter. state.State.RebuildAfterQuorumLoss merges the survey into the state. See
 // docs/decisions/0011-recovery-of-a-quorum.md.
 package quorum
 
@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -24,8 +25,8 @@ import (
 type Config struct {
 	Mesh   mesh.Membership
 	Vault  *secrets.Vault
-	Timers topology.Timers
-	Local  func() topology.Survivor // returns the copies and data of this host
+	Timers state.Timers
+	Local  func() state.Survivor // returns the copies and data of this host
 	Logger *slog.Logger
 }
 
@@ -120,7 +121,7 @@ func (r *Recoverer) attemptRecovery(ctx context.Context, req api.QuorumRequest, 
 		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
 	}
 
-	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: requester, At: time.Now().UnixMilli()}
+	c := state.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: requester, At: time.Now().UnixMilli()}
 	if c.Lost, err = r.confirmLost(ctx, st, logged, req.Lost); err != nil {
 		return api.QuorumPlan{}, err
 	}
@@ -132,7 +133,7 @@ func (r *Recoverer) attemptRecovery(ctx context.Context, req api.QuorumRequest, 
 
 // removeLostHosts recovers a mesh whose only voter has survived, as when the second of two hosts is lost. The log is
 // complete, so ordinary entries remove the lost hosts.
-func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
+func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c state.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
 	if len(c.Lost) == 0 || node.Status().HasOtherVoters() {
 		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force",
 			r.cfg.Mesh.Self.MeshName())
@@ -146,7 +147,7 @@ func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c
 
 	after := before
 	for _, h := range c.Lost {
-		remove := topology.Command{RemoveHost: new(topology.NewRemoveLostHostCommand(h)), By: c.By}
+		remove := state.Command{RemoveHost: new(state.NewRemoveLostHostCommand(h)), By: c.By}
 		if after, _ = after.Apply(after.Revision()+1, remove); planOnly {
 			continue
 		}
@@ -160,7 +161,7 @@ func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c
 // replaceLog restarts Raft with this host as the only voter. The new state is that of the local Raft log, updated with the
 // copies and data that the surviving hosts have reported.
 func (r *Recoverer) replaceLog(
-	ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []survivorReport, planOnly bool,
+	ctx context.Context, logged *state.State, c state.QuorumRecovery, answers []survivorReport, planOnly bool,
 ) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	var term uint64
@@ -177,7 +178,7 @@ func (r *Recoverer) replaceLog(
 
 	// Fetch the encryption keys of secrets now, because only servers of the old Raft configuration share them. The error is
 	// ignored, because the requests to the lost hosts always fail.
-	_ = r.cfg.Vault.Fetch(ctx, topology.SecretsOf(next).Keys())
+	_ = r.cfg.Vault.Fetch(ctx, state.SecretsOf(next).Keys())
 	plan := r.describePlan(logged, next, c)
 	plan.Adopted = append(plan.Adopted, adopted...)
 	if planOnly {
@@ -193,7 +194,7 @@ func (r *Recoverer) replaceLog(
 
 // allRemovedByRecovery reports whether an earlier recovery has removed all of the named hosts. It returns false if names is
 // empty.
-func allRemovedByRecovery(s *topology.State, names []string) bool {
+func allRemovedByRecovery(s *state.State, names []string) bool {
 	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
 		_, enrolled := s.Host(name)
 		r, _ := s.RevocationByHostName(name)
@@ -213,7 +214,7 @@ func hasQuorum(st consensus.Status, answers []survivorReport) bool {
 		}
 	}
 	return 2*present > voters || slices.ContainsFunc(answers, func(a survivorReport) bool {
-		return a.Leads && topology.RecoveryCountInLogIndex(a.LogEnd) == topology.RecoveryCountInLogIndex(st.LogEnd)
+		return a.Leads && state.RecoveryCountInLogIndex(a.LogEnd) == state.RecoveryCountInLogIndex(st.LogEnd)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -22,7 +23,7 @@ import (
 const recovered = 1 << 32
 
 func logOf(name string, term, end uint64, leads bool) survivorReport {
-	return survivorReport{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
+	return survivorReport{Survey: api.Survey{Survivor: state.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
 func TestQuorumRecoveryChoosesTheNewestRaftLog(t *testing.T) {
@@ -61,9 +62,9 @@ func TestHasQuorum(t *testing.T) {
 func TestQuorumRecoveryPlanNamesMovedAndStrandedCopies(t *testing.T) {
 	w := statetest.NewWorld(t)
 	w.Enrol("kept", "lost")
-	obs := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
+	obs := state.Observations{Settled: true, Hosts: map[string]state.HostObs{}}
 	for _, name := range []string{"kept", "lost"} {
-		obs.Hosts[name] = topology.HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30}
+		obs.Hosts[name] = state.HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30}
 	}
 	app := func(name string, volumes map[string]intent.Volume) intent.App {
 		return statetest.NewApp(name, 1, func(a *intent.App) { a.Place.Host, a.Volumes = "lost", volumes })
@@ -78,7 +79,7 @@ func TestQuorumRecoveryPlanNamesMovedAndStrandedCopies(t *testing.T) {
 		}
 	}
 	lost, _ := w.State.Host("lost")
-	c := topology.QuorumRecovery{Lost: []topology.Host{lost}, Survivors: []topology.Survivor{{Name: "kept", ID: "id-kept"}}}
+	c := state.QuorumRecovery{Lost: []state.Host{lost}, Survivors: []state.Survivor{{Name: "kept", ID: "id-kept"}}}
 	after, _, err := w.State.RebuildAfterQuorumLoss(c)
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -92,7 +92,7 @@ func (r *Recoverer) checkLiveHostsAnswered(ctx context.Context, lost []string, a
 		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a survivorReport) bool { return a.Name == h.Name }) {
 			return
 		}
-		if h.Status == gossip.StatusAlive || r.checkHostUnreachable(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
+		if h.Status == gossip.StatusAlive || r.checkHostUnreachable(ctx, state.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
 			errs[i] = refusalf("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again",
 				h.Name, r.cfg.Mesh.Self.Name)
 		}
@@ -127,7 +127,7 @@ func hostWithNewestLog(answers []survivorReport) survivorReport {
 	}
 	return slices.MaxFunc(answers, func(a, b survivorReport) int {
 		return cmp.Or(
-			cmp.Compare(topology.RecoveryCountInLogIndex(a.LogEnd), topology.RecoveryCountInLogIndex(b.LogEnd)),
+			cmp.Compare(state.RecoveryCountInLogIndex(a.LogEnd), state.RecoveryCountInLogIndex(b.LogEnd)),
 			cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(end(a), end(b)))
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -30,7 +30,7 @@ type compiledRule struct {
 // callback is invoked once for each rule that cannot act on this host. The results are the rules for the engine, a status entry
 // for every rule, and whether anything differs from the last call.
 func (r *ruleCache) update(
-	assignments topology.HostAssignments, onError func(name string, why error),
+	assignments state.HostAssignments, onError func(name string, why error),
 ) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
 	next := map[string]compiledRule{}
 	for _, d := range declaredReflexes(assignments) {
@@ -102,7 +102,7 @@ type declaredReflex struct {
 }
 
 // declaredReflexes lists the reflexes of the assignments, those outside of apps first.
-func declaredReflexes(assignments topology.HostAssignments) (out []declaredReflex) {
+func declaredReflexes(assignments state.HostAssignments) (out []declaredReflex) {
 	for _, r := range assignments.Reflexes {
 		out = append(out, declaredReflex{"", r})
 	}

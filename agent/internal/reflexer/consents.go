@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -122,8 +122,8 @@ func (c consents) adviceFor(key, value string) string {
 }
 
 // isReadByRepair reports whether a rule with local_repair reads the named sense, which gives the sense its consent.
-func isReadByRepair(assignments topology.HostAssignments, sense string) bool {
+func isReadByRepair(assignments state.HostAssignments, sense string) bool {
 	return slices.ContainsFunc(declaredReflexes(assignments), func(d declaredReflex) bool {
-		return d.reflex.LocalRepair && slices.Contains(topology.SensesOfRule(d.reflex), sense)
+		return d.reflex.LocalRepair && slices.Contains(state.SensesOfRule(d.reflex), sense)
 	})
 }

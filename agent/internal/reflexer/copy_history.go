@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -54,7 +54,7 @@ func (h *copyHistory) recordOf(copy string) *copyRecord {
 
 // loadStoredGenerations records the generations in the stored assignments, so that copies from before the agent's start do not
 // count as deploys.
-func (h *copyHistory) loadStoredGenerations(stored []topology.Assignment) {
+func (h *copyHistory) loadStoredGenerations(stored []state.Assignment) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, a := range stored {

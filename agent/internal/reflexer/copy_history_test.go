@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -49,7 +49,7 @@ func TestExitStatusConditionsDoNotHoldIfTheStatusIsUnknown(t *testing.T) {
 // it. The deploy ends when the copy is first ready in this run.
 func TestNewGenerationCountsAsDeployUntilReady(t *testing.T) {
 	p := copyHistory{copies: map[string]*copyRecord{}}
-	p.loadStoredGenerations([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
+	p.loadStoredGenerations([]state.Assignment{{Placement: state.Placement{App: "web", N: 1, Generation: 5}}})
 	for i, step := range []struct {
 		copy       string
 		generation uint64

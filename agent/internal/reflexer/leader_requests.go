@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -57,7 +58,7 @@ func (r *leaderRequests) idempotencyKeyFor(o ApprovedAction, now reflexes.Uptime
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.unanswered, func(_ requestedAction, a idempotencyKey) bool {
-		return now-a.firstSentAt > topology.BudgetTokenLifetime/2
+		return now-a.firstSentAt > state.BudgetTokenLifetime/2
 	})
 	actionID := requestedAction{o.Rule, o.Do.Op, o.On}
 	if _, ok := r.unanswered[actionID]; !ok {
@@ -106,7 +107,7 @@ func (r *leaderRequests) requestEviction(ctx context.Context, o ApprovedAction) 
 
 // isEvicted reports whether every local copy that a target selects is stopped or leaving this host.
 func (r *leaderRequests) isEvicted(on reflexes.Target) bool {
-	return !slices.ContainsFunc(r.assignments.Current().Assignments, func(a topology.Assignment) bool {
+	return !slices.ContainsFunc(r.assignments.Current().Assignments, func(a state.Assignment) bool {
 		p := a.Placement
 		return !p.Stopped && p.Leaving == "" && targetIncludes(on, workload.CopyID{App: p.App, N: p.N})
 	})
@@ -137,7 +138,7 @@ func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedA
 
 // hasMinReady reports whether an app of this host has update.min_ready.
 func (r *leaderRequests) hasMinReady(app string) bool {
-	return slices.ContainsFunc(r.assignments.Current().Assignments, func(a topology.Assignment) bool {
+	return slices.ContainsFunc(r.assignments.Current().Assignments, func(a state.Assignment) bool {
 		return a.Placement.App == app && a.Spec.Update.MinReady > 0
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
@@ -18,9 +18,9 @@ import (
 )
 
 // assigned is a fixed source of assignments.
-type assigned struct{ sl topology.HostAssignments }
+type assigned struct{ sl state.HostAssignments }
 
-func (a *assigned) Current() topology.HostAssignments { return a.sl }
+func (a *assigned) Current() state.HostAssignments { return a.sl }
 
 func newFreeze(t *testing.T) *freeze.Manager {
 	t.Helper()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -60,9 +60,9 @@ type ruleVersion struct {
 
 // ruleVersionsToLoad returns the rules for a declared reflex: the reflex itself and, where it is not yet
 // in force, its former version.
-func ruleVersionsToLoad(d declaredReflex, rollouts []topology.RuleStage) []ruleVersion {
+func ruleVersionsToLoad(d declaredReflex, rollouts []state.RuleStage) []ruleVersion {
 	name := api.RuleName(d.reflex.Name, d.app)
-	i := slices.IndexFunc(rollouts, func(st topology.RuleStage) bool { return st.Rule == name })
+	i := slices.IndexFunc(rollouts, func(st state.RuleStage) bool { return st.Rule == name })
 	if i < 0 {
 		return []ruleVersion{{name: name, reflex: d.reflex}}
 	}
@@ -87,13 +87,13 @@ func stripVersionSuffixes(ruleNames string) string {
 }
 
 // stageOf returns how far the rollout of a rule has progressed, or false if the rule is not being rolled out.
-func (r *stageTracker) stageOf(rule string) (topology.RuleStage, bool) {
+func (r *stageTracker) stageOf(rule string) (state.RuleStage, bool) {
 	for _, st := range r.assignments.Current().Stages {
 		if st.Rule == baseRuleName(rule) {
 			return st, true
 		}
 	}
-	return topology.RuleStage{}, false
+	return state.RuleStage{}, false
 }
 
 // whyNotInForce returns why a version of a rule may not take mesh-wide actions on this host, or "". It uses the current
@@ -199,7 +199,7 @@ func (r *stageTracker) run(ctx context.Context) {
 
 // findApplicableRules records for each staged rule whether it applies to anything on this host, such as a copy or a disk. It
 // also forgets the failures of rollouts that have ended.
-func (r *stageTracker) findApplicableRules(ctx context.Context, rollouts []topology.RuleStage) {
+func (r *stageTracker) findApplicableRules(ctx context.Context, rollouts []state.RuleStage) {
 	asked, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 
@@ -234,14 +234,14 @@ func (r *stageTracker) findApplicableRules(ctx context.Context, rollouts []topol
 	}
 	r.hasTarget = applies
 	for v := range r.failures {
-		if !slices.ContainsFunc(rollouts, func(st topology.RuleStage) bool { return st.Rule == v.Rule && st.Begun == v.Stage }) {
+		if !slices.ContainsFunc(rollouts, func(st state.RuleStage) bool { return st.Rule == v.Rule && st.Begun == v.Stage }) {
 			delete(r.failures, v)
 		}
 	}
 }
 
 // report returns this host's status for each rule that is being rolled out, to be sent to the leader.
-func (r *stageTracker) report() (out []topology.StageObs) {
+func (r *stageTracker) report() (out []state.StageObs) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, st := range r.assignments.Current().Stages {
@@ -249,7 +249,7 @@ func (r *stageTracker) report() (out []topology.StageObs) {
 		has, looked := r.hasTarget[v]
 		repairing := time.Since(r.repaired[v]) < repairWindow
 		if wrong := r.failures[v]; looked || wrong != "" || repairing {
-			out = append(out, topology.StageObs{Rule: st.Rule, Begun: st.Begun, Has: has, Trouble: wrong, Repairing: repairing})
+			out = append(out, state.StageObs{Rule: st.Rule, Begun: st.Begun, Has: has, Trouble: wrong, Repairing: repairing})
 		}
 	}
 	return out

@@ -3,7 +3,7 @@ package reflexer
 import (
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -14,10 +14,10 @@ import (
 func TestWhichRuleVersionsAHostRunsDuringARuleRollout(t *testing.T) {
 	before := intent.Reflex{Name: "flee", When: "before"}
 	d := declaredReflex{app: "web", reflex: intent.Reflex{Name: "flee", When: "now"}}
-	stage := func(change func(*topology.RuleStage)) []topology.RuleStage {
-		st := topology.RuleStage{Rule: "web/flee", Begun: 7, Why: "stage 1 of 3"}
+	stage := func(change func(*state.RuleStage)) []state.RuleStage {
+		st := state.RuleStage{Rule: "web/flee", Begun: 7, Why: "stage 1 of 3"}
 		change(&st)
-		return []topology.RuleStage{{Rule: "flee", Begun: 1}, st}
+		return []state.RuleStage{{Rule: "flee", Begun: 1}, st}
 	}
 	type shown struct {
 		name, when, why string
@@ -26,13 +26,13 @@ func TestWhichRuleVersionsAHostRunsDuringARuleRollout(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		stages []topology.RuleStage
+		stages []state.RuleStage
 		want   []shown
 	}{
 		{"not staged", nil, []shown{{"web/flee", "now", "", 0, false}}},
-		{"in force", stage(func(st *topology.RuleStage) { st.InForce = true }), []shown{{"web/flee", "now", "", 7, false}}},
-		{"new", stage(func(*topology.RuleStage) {}), []shown{{"web/flee", "now", "stage 1 of 3", 7, false}}},
-		{"changed", stage(func(st *topology.RuleStage) { st.Former = &before }), []shown{
+		{"in force", stage(func(st *state.RuleStage) { st.InForce = true }), []shown{{"web/flee", "now", "", 7, false}}},
+		{"new", stage(func(*state.RuleStage) {}), []shown{{"web/flee", "now", "stage 1 of 3", 7, false}}},
+		{"changed", stage(func(st *state.RuleStage) { st.Former = &before }), []shown{
 			{"web/flee", "before", "", 0, false}, {"web/flee" + nextVersionSuffix, "now", "stage 1 of 3", 7, true},
 		}},
 	} {
@@ -52,8 +52,8 @@ func TestWhichRuleVersionsAHostRunsDuringARuleRollout(t *testing.T) {
 // stagedAssignments has one rule on trial.
 type stagedAssignments struct{ mesh.Assignments }
 
-func (stagedAssignments) Current() topology.HostAssignments {
-	return topology.HostAssignments{Stages: []topology.RuleStage{{Rule: "fix", Begun: 7, InForce: true}}}
+func (stagedAssignments) Current() state.HostAssignments {
+	return state.HostAssignments{Stages: []state.RuleStage{{Rule: "fix", Begun: 7, InForce: true}}}
 }
 
 func TestRuleRolloutIsNotRevertedJustBecauseItsActionReturnsAnError(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -290,7 +290,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 }
 
 // loadRules replaces this host's rules and user-defined senses with those in the assignments.
-func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignments) {
+func (r *Runtime) loadRules(cache *ruleCache, assignments state.HostAssignments) {
 	r.userSenses.load(assignments)
 	rules, shown, changed := cache.update(assignments, r.outcomes.recordRuleOff)
 	if !changed {
@@ -305,7 +305,7 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignmen
 // MuteRulesDuringDeploy suppresses automatic actions on the copies that the new assignments will start or replace. The suppression ends
 // when the copy is ready or update.deadline has passed. Call it before the assignments are applied, so that no rule mistakes
 // the deploy for a failure.
-func (r *Runtime) MuteRulesDuringDeploy(assignments topology.HostAssignments) {
+func (r *Runtime) MuteRulesDuringDeploy(assignments state.HostAssignments) {
 	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
 		if !r.history.noteGeneration(id, a.Placement.Generation) {
@@ -321,7 +321,7 @@ func (r *Runtime) MuteRulesDuringDeploy(assignments topology.HostAssignments) {
 
 // HandleNewAssignments schedules a reload of the rules from new assignments, without blocking. Call it after passing the same
 // assignments to the copy manager.
-func (r *Runtime) HandleNewAssignments(assignments topology.HostAssignments) {
+func (r *Runtime) HandleNewAssignments(assignments state.HostAssignments) {
 	r.claims.addresses.SetAssignments(assignments)
 	wakeup.Send(r.assigned)
 }
@@ -343,7 +343,7 @@ func (r *Runtime) RecentActionOnCopy(id workload.CopyID) (triggeringRules, event
 }
 
 // RuleRolloutReports returns this host's report to the leader on the rules that are being rolled out in stages.
-func (r *Runtime) RuleRolloutReports() []topology.StageObs { return r.stages.report() }
+func (r *Runtime) RuleRolloutReports() []state.StageObs { return r.stages.report() }
 
 // Addresses returns the manager of the IP addresses that reflexes and the ingress have claimed on this host.
 func (r *Runtime) Addresses() *floating.Manager { return r.claims.addresses }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
@@ -45,7 +45,7 @@ type loadedSense struct {
 }
 
 // load replaces the user-defined senses with those in the assignments. Only Runtime.Run calls it.
-func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
+func (u *userDefinedSenses) load(assignments state.HostAssignments) {
 	next := map[string]loadedSense{}
 	var list []senses.SingleTargetSense
 	same := len(u.declaredSenses) == len(assignments.Senses)

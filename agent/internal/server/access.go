@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -115,10 +115,10 @@ func (a *accessControl) authorize(r *http.Request) error {
 
 // removedHostAssignments returns the last assignments of a removed host, if r is that host's request for them. Removal is
 // permanent, so even a stale Raft server may answer.
-func (a *accessControl) removedHostAssignments(r *http.Request) (topology.HostAssignments, bool) {
+func (a *accessControl) removedHostAssignments(r *http.Request) (state.HostAssignments, bool) {
 	node := a.raft.Node()
 	if node == nil || r.TLS == nil || r.Method != http.MethodGet || r.URL.Path != "/v1/slice" {
-		return topology.HostAssignments{}, false
+		return state.HostAssignments{}, false
 	}
 	assigned, ok := node.State().AssignmentsOfRemovedHost(mesh.CertID(r.TLS.PeerCertificates[0]))
 	assigned.Term = node.Status().Term

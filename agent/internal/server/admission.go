@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -22,7 +23,7 @@ type admittedRequest struct {
 	// hidden lists the new volumes that would hide files of hosts.
 	hidden []topology.HiddenFiles
 	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
-	withNewHostSettings *topology.State
+	withNewHostSettings *state.State
 	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
 	waited bool
 	// adminOnlyErr is set if part of the request needs administrator rights that the caller lacks. A read-only caller, who
@@ -31,72 +32,72 @@ type admittedRequest struct {
 }
 
 // admit runs all checks of a declaration that the Raft state machine does not make itself. Both plan and apply call it.
-func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRequest) (a admittedRequest, err error) {
+func (aa *appsAPI) admit(r *http.Request, st *state.State, req api.ApplyRequest) (a admittedRequest, err error) {
 	if a.intents, err = api.CheckIntents(req.Intents); err != nil {
 		return a, err
 	}
-	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.intents), checkProjectTakeover(state, req),
-		CheckPortAndAddressConflicts(state, aa.view.pool.Members, a.intents)); err != nil {
+	if err := cmp.Or(checkDeclarationAccess(r, st, req, a.intents), checkProjectTakeover(st, req),
+		CheckPortAndAddressConflicts(st, aa.view.pool.Members, a.intents)); err != nil {
 		return a, err
 	}
 
 	if slices.ContainsFunc(a.intents.Apps, func(app intent.App) bool { b, _ := app.Backup(); return b.AtHome() }) {
-		if err := api.CheckBackupsAreReliable(a.intents.Apps, state, aa.view.leader.Observations(state)); err != nil {
+		if err := api.CheckBackupsAreReliable(a.intents.Apps, st, aa.view.leader.Observations(st)); err != nil {
 			return a, err
 		}
 	}
 
 	if !isAdmin(r) {
-		a.intents.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.intents.Hosts)
+		a.intents.Hosts = state.WithoutForeignBlocks(st, req.Set, a.intents.Hosts)
 	}
-	blocks := topology.PutIntents{Intents: intent.Intents{Hosts: a.intents.Hosts}, Set: req.Set, Prune: req.Prune}
+	blocks := state.PutIntents{Intents: intent.Intents{Hosts: a.intents.Hosts}, Set: req.Set, Prune: req.Prune}
 	a.adminOnlyErr = cmp.Or(
-		checkMeshBackupAccess(r, state, a.intents.BackupTargets), checkHostSettingsAccess(r, topology.Changes(state, blocks)),
-		checkRepairConsentAccess(r, state, a.intents),
+		checkMeshBackupAccess(r, st, a.intents.BackupTargets), checkHostSettingsAccess(r, state.Changes(st, blocks)),
+		checkRepairConsentAccess(r, st, a.intents),
 	)
 	if a.adminOnlyErr != nil && rightsOf(r).Allows(topology.CanWrite) {
 		return a, a.adminOnlyErr
 	}
 
-	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign && rightsOf(r).Allows(topology.CanWrite) {
+	if name, foreign := forbiddenSecretValue(r, st, req.Secrets); foreign && rightsOf(r).Allows(topology.CanWrite) {
 		return a, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}
 
-	a.awaitData, a.withNewHostSettings = req.AwaitData, stateWithNewHostSettings(state, req, a.intents)
-	a.waited, err = aa.view.checkMounts(r.Context(), state, a.withNewHostSettings, a.intents)
-	hidden, asked := aa.view.inspectForNewApps(r, state, a.intents.Apps)
+	a.awaitData, a.withNewHostSettings = req.AwaitData, stateWithNewHostSettings(st, req, a.intents)
+	a.waited, err = aa.view.checkMounts(r.Context(), st, a.withNewHostSettings, a.intents)
+	hidden, asked := aa.view.inspectForNewApps(r, st, a.intents.Apps)
 	a.hidden, a.waited = hidden, a.waited || asked
 	return a, err
 }
 
 // warnings returns a response that has only the warnings about the request. The planner adds those about worker hosts.
-func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs topology.Observations) (w api.ApplyResponse, err error) {
-	obs = topology.AssumeSettingsApplied(a.withNewHostSettings, obs)
-	w.HostWarnings = append(hostWarnings(r, a.intents, a.withNewHostSettings, obs), repairWarnings(a.intents, state, obs)...)
+func (a admittedRequest) warnings(r *http.Request, st *state.State, obs state.Observations) (w api.ApplyResponse, err error) {
+	obs = state.AssumeSettingsApplied(a.withNewHostSettings, obs)
+	w.HostWarnings = append(hostWarnings(r, a.intents, a.withNewHostSettings, obs), repairWarnings(a.intents, st, obs)...)
 	if a.adminOnlyErr != nil {
 		w.HostWarnings = append(w.HostWarnings, a.adminOnlyErr.Error())
 	}
 
 	empty := slices.DeleteFunc(slices.Clone(a.intents.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
-	w.EarlierData = planner.LeftoverDataWarnings(state, obs, intent.Intents{Apps: empty})
+	w.EarlierData = planner.LeftoverDataWarnings(st, obs, intent.Intents{Apps: empty})
 	for _, h := range a.hidden {
 		if !slices.Contains(a.awaitData, h.App) {
 			w.EarlierData = append(w.EarlierData, h.String())
 		}
 	}
-	w.BackupWarnings = api.BackupWarnings(a.intents, state, obs)
-	w.LinkWarnings = api.LinkWarnings(a.intents, state)
-	w.UpdateWarnings = append(planner.MemberWarnings(state, a.intents), planner.UpdateDowntimeWarnings(state, a.intents)...)
+	w.BackupWarnings = api.BackupWarnings(a.intents, st, obs)
+	w.LinkWarnings = api.LinkWarnings(a.intents, st)
+	w.UpdateWarnings = append(planner.MemberWarnings(st, a.intents), planner.UpdateDowntimeWarnings(st, a.intents)...)
 
 	if obs.Settled { // until all hosts have reported, some labels are not known
 		w.UnknownLabels = api.UnknownLabels(a.intents, obs)
 	}
-	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.intents, state)...)
+	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.intents, st)...)
 	var hosts []string
-	for h := range state.EachHost() {
+	for h := range st.EachHost() {
 		hosts = append(hosts, h.Name)
 	}
-	w.Warnings, err = api.WarningsOnHosts(a.intents, state.DeclarationsInSet(""), hosts)
+	w.Warnings, err = api.WarningsOnHosts(a.intents, st.DeclarationsInSet(""), hosts)
 	return w, err
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
@@ -38,7 +38,7 @@ type agentsAPI struct {
 	log               *slog.Logger
 
 	neverVoter bool
-	serve      func(host string) (topology.HostAssignments, bool) // see Config.Serve
+	serve      func(host string) (state.HostAssignments, bool) // see Config.Serve
 
 }
 
@@ -160,7 +160,7 @@ func (aa *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	// "nothing has changed".
 	if err == nil && assigned.Index > 0 && after == (mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}) &&
 		r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
-		return (*topology.HostAssignments)(nil), nil
+		return (*state.HostAssignments)(nil), nil
 	}
 	return assigned, err
 }
@@ -285,5 +285,5 @@ func (aa *agentsAPI) mirrorHandler(r *http.Request) (http.Handler, error) {
 	if err != nil || n == nil || badID != nil || c.local || !c.isHost(c.peer.Host) {
 		return nil, mirrors.ErrNotOrdered
 	}
-	return aa.mirrors.MirrorUpdateHandler(topology.Holder{Host: c.peer.Host, ID: id}, workload.CopyID{App: r.PathValue("app"), N: *n})
+	return aa.mirrors.MirrorUpdateHandler(state.Holder{Host: c.peer.Host, ID: id}, workload.CopyID{App: r.PathValue("app"), N: *n})
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -23,8 +23,8 @@ import (
 
 // draft holds the commands of a batch that are checked and not yet committed.
 type draft struct {
-	state    *topology.State // the state that the commands would leave
-	commands []topology.Command
+	state    *state.State // the state that the commands would leave
+	commands []state.Command
 	changing []int // the index of the operation of each command; some operations need none
 
 	requestID string   // the idempotency key of the batch, or ""
@@ -45,17 +45,17 @@ func (d *draft) requestIDOf(operation int) string {
 
 // add applies the command of the current operation to the draft's state. It leaves out a command that an earlier attempt of
 // the same request has committed.
-func (d *draft) add(cmd topology.Command) (topology.Result, error) {
+func (d *draft) add(cmd state.Command) (state.Result, error) {
 	trial := d.state.FillInComputedFields(cmd)
 	trial.At, trial.RequestID = time.Now().UnixMilli(), d.requestIDOf(d.current)
 	if d.state.HasAccepted(d.requestID) {
-		trial = topology.Command{Batch: &topology.Batch{}, RequestID: d.requestID} // yields the first result of the batch
+		trial = state.Command{Batch: &state.Batch{}, RequestID: d.requestID} // yields the first result of the batch
 	}
 
 	next, res := d.state.Apply(d.state.Revision()+1, trial)
 	switch {
 	case res.Err != nil:
-		return topology.Result{}, mesh.Rejection(res.Err)
+		return state.Result{}, mesh.Rejection(res.Err)
 	case res.Repeated:
 		d.revisions[d.current] = res.Revision
 	default:
@@ -65,7 +65,7 @@ func (d *draft) add(cmd topology.Command) (topology.Result, error) {
 }
 
 // withDraft returns state. Within a batch it returns the state that the earlier operations would leave.
-func withDraft(ctx context.Context, state *topology.State) *topology.State {
+func withDraft(ctx context.Context, state *state.State) *state.State {
 	if d, ok := ctx.Value(draftKey{}).(*draft); ok {
 		return d.state
 	}
@@ -78,8 +78,8 @@ func (aa *appsAPI) postBatch(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	if n := len(req.Operations); n == 0 || n > topology.MaxApps {
-		return nil, api.Errorf(api.CodeInvalid, "read batch: it has %d operations, want 1 to %d", n, topology.MaxApps)
+	if n := len(req.Operations); n == 0 || n > state.MaxApps {
+		return nil, api.Errorf(api.CodeInvalid, "read batch: it has %d operations, want 1 to %d", n, state.MaxApps)
 	}
 	state, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
@@ -172,10 +172,10 @@ func (aa *appsAPI) draftSecretRollback(r *http.Request, op api.Operation) (any, 
 	if err := Decode(op.Body, &req); err != nil {
 		return nil, err
 	}
-	state := withDraft(r.Context(), nil)
-	secret, _ := topology.SecretsOf(state).Get(op.Target)
+	st := withDraft(r.Context(), nil)
+	secret, _ := state.SecretsOf(st).Get(op.Target)
 	value, _ := secret.Value(req.To)
-	if _, foreign := forbiddenSecretValue(r, state, map[string][]byte{op.Target: nil}); foreign || rightsOf(r).Scoped() && !value.Declared {
+	if _, foreign := forbiddenSecretValue(r, st, map[string][]byte{op.Target: nil}); foreign || rightsOf(r).Scoped() && !value.Declared {
 		return nil, outOfScopeError(r, "roll back secret "+clip.Text(op.Target))
 	}
 
@@ -190,10 +190,10 @@ func (aa *appsAPI) draftSecretRollback(r *http.Request, op api.Operation) (any, 
 // commitAll commits the commands of a draft, records their revisions, and returns how many are committed. It uses one log
 // entry if they fit in one. Below BatchLevel it commits them in turn, so that an everyday command does not raise the level.
 func (aa *appsAPI) commitAll(r *http.Request, d *draft) (committed int, _ error) {
-	needsOwnEntry := func(c topology.Command) bool { return !c.FitsInBatch() }
-	fit := len(d.commands) <= topology.MaxBatch && !slices.ContainsFunc(d.commands, needsOwnEntry)
-	if fit && len(d.commands) > 1 && d.state.FeatureLevel() >= topology.BatchLevel {
-		res, err := commit(r, aa.raft, topology.Command{Batch: &topology.Batch{Commands: d.commands}})
+	needsOwnEntry := func(c state.Command) bool { return !c.FitsInBatch() }
+	fit := len(d.commands) <= state.MaxBatch && !slices.ContainsFunc(d.commands, needsOwnEntry)
+	if fit && len(d.commands) > 1 && d.state.FeatureLevel() >= state.BatchLevel {
+		res, err := commit(r, aa.raft, state.Command{Batch: &state.Batch{Commands: d.commands}})
 		if err != nil {
 			return 0, err
 		}
@@ -245,14 +245,14 @@ func batchResponse(answers []any, revisions []uint64) (resp api.BatchResponse, _
 
 // checkRightsCoverProject refuses operations that stand for a project, if they would also concern a part of it that the
 // caller's token does not cover. The caller cannot see that part, so the error does not name it.
-func checkRightsCoverProject(r *http.Request, state *topology.State, req api.BatchRequest) error {
+func checkRightsCoverProject(r *http.Request, st *state.State, req api.BatchRequest) error {
 	rights := rightsOf(r)
 	if req.Project == "" || !rights.Scoped() {
 		return nil
 	}
-	hidden := slices.DeleteFunc(topology.KeysOf(state.DeclarationsInSet(req.Project)), rights.Covers)
+	hidden := slices.DeleteFunc(state.KeysOf(st.DeclarationsInSet(req.Project)), rights.Covers)
 	for _, op := range req.Operations {
-		if slices.ContainsFunc(hidden, func(key string) bool { return alsoConcerns(state, op, key) }) {
+		if slices.ContainsFunc(hidden, func(key string) bool { return alsoConcerns(st, op, key) }) {
 			operator, _ := operatorOf(r)
 			return api.Errorf(api.CodeDenied, "%s %s: the project has more than operator %s may change (%s); name single apps, or ask for a token with more rights",
 				clip.Text(string(op.Action)), clip.Text(req.Project), operator.Name, operator.Rights)
@@ -262,8 +262,8 @@ func checkRightsCoverProject(r *http.Request, state *topology.State, req api.Bat
 }
 
 // alsoConcerns reports whether an operation on a whole project, of which op is a part, would change a declaration.
-func alsoConcerns(state *topology.State, op api.Operation, key string) bool {
-	app, isApp := state.App(key)
+func alsoConcerns(st *state.State, op api.Operation, key string) bool {
+	app, isApp := st.App(key)
 	if !isApp {
 		return op.Action == api.BatchDelete
 	}
@@ -275,7 +275,7 @@ func alsoConcerns(state *topology.State, op api.Operation, key string) bool {
 	case api.BatchRestart:
 		return !app.IsJob()
 	case api.BatchDismiss:
-		_, res := state.Apply(state.Revision()+1, topology.Command{Dismiss: &topology.DismissAppWarnings{App: key}})
+		_, res := st.Apply(st.Revision()+1, state.Command{Dismiss: &state.DismissAppWarnings{App: key}})
 		return res.Changed
 	case api.BatchBackup:
 		_, saved := app.Spec.Backup()
@@ -283,7 +283,7 @@ func alsoConcerns(state *topology.State, op api.Operation, key string) bool {
 	case api.BatchMove, api.BatchRecover:
 		return len(app.Homes) > 0
 	case api.BatchRollback: // only the apps that got their versions from one apply go back together
-		target, _ := state.App(op.Target)
+		target, _ := st.App(op.Target)
 		givenUp, _ := app.RolledBackVersion()
 		return !app.Spec.Once && givenUp == "" && app.DefaultRollbackVersion() != "" && lastAppliedIndex(app) == lastAppliedIndex(target)
 	}
@@ -291,7 +291,7 @@ func alsoConcerns(state *topology.State, op api.Operation, key string) bool {
 }
 
 // lastAppliedIndex returns the log index of the last entry in an app's history, or 0.
-func lastAppliedIndex(app topology.App) uint64 {
+func lastAppliedIndex(app state.App) uint64 {
 	if len(app.History) == 0 {
 		return 0
 	}

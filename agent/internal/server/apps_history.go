@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -26,7 +26,7 @@ func (aa *appsAPI) getHistory(r *http.Request, _ []byte) (any, error) {
 	return versionHistory(app), nil
 }
 
-func versionHistory(app topology.App) []api.AppVersion {
+func versionHistory(app state.App) []api.AppVersion {
 	out := make([]api.AppVersion, 0, len(app.History))
 	current := false
 	for _, h := range slices.Backward(app.History) {
@@ -58,16 +58,16 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := aa.raft.LinearizableState(r.Context())
+	st, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	state = withDraft(r.Context(), state)
+	st = withDraft(r.Context(), st)
 	name := r.PathValue("app")
-	before, _ := state.App(name) // the commit below refuses an unknown app
+	before, _ := st.App(name) // the commit below refuses an unknown app
 	out := api.RollbackResponse{From: before.Version}
-	out.Revision, out.Changes, out.Versions = state.Revision(), []intent.Change{}, map[string]string{name: before.Version}
+	out.Revision, out.Changes, out.Versions = st.Revision(), []intent.Change{}, map[string]string{name: before.Version}
 	if req.To == "" {
 		if out.GivenUp, out.Why = before.RolledBackVersion(); out.GivenUp != "" {
 			out.Earlier = before.DefaultRollbackVersion()
@@ -76,7 +76,7 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	}
 
 	target, kept := before.Versions[cmp.Or(req.To, before.DefaultRollbackVersion())]
-	if err := cmp.Or(checkRollbackAccess(r, state, before, target), checkRollbackTargetAccess(r, state, before, target)); err != nil && kept {
+	if err := cmp.Or(checkRollbackAccess(r, st, before, target), checkRollbackTargetAccess(r, st, before, target)); err != nil && kept {
 		return nil, err
 	}
 	if err := before.CheckRollback(cmp.Or(req.To, before.DefaultRollbackVersion())); err != nil && kept {
@@ -92,13 +92,13 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		return nil, api.RollbackPartsVolumes(out.Parted)
 	}
 
-	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
+	cmd := state.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
 	// means.
 	if rightsOf(r).Scoped() {
 		cmd.To = cmp.Or(req.To, before.DefaultRollbackVersion())
 	}
-	res, err := commit(r, aa.raft, topology.Command{Rollback: &cmd})
+	res, err := commit(r, aa.raft, state.Command{Rollback: &cmd})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -22,68 +23,68 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	state, obs, err := aa.view.observedStateWithNeeds(r.Context(), func(s *topology.State) topology.Inquiry {
-		return topology.Inquiry{Needs: s.NeedsOfApp(app), Hosts: []string{req.Host}}
+	st, obs, err := aa.view.observedStateWithNeeds(r.Context(), func(s *state.State) state.Inquiry {
+		return state.Inquiry{Needs: s.NeedsOfApp(app), Hosts: []string{req.Host}}
 	})
 	if err != nil {
 		return nil, err
 	}
-	key, err := copyToMove(state, app, n)
+	key, err := copyToMove(st, app, n)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRightsCoverGroup(r, state, "move", app); err != nil {
+	if err := checkRightsCoverGroup(r, st, "move", app); err != nil {
 		return nil, err
 	}
-	if _, ok := state.Host(req.Host); !ok {
-		return nil, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
+	if _, ok := st.Host(req.Host); !ok {
+		return nil, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, st.MeshName())
 	}
-	if why := planner.WhyCopyCannotMoveTo(state, obs, key, req.Host); why != "" {
+	if why := planner.WhyCopyCannotMoveTo(st, obs, key, req.Host); why != "" {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
 
 	// The host with the copy's data must be available, unless the user has asked to start with empty volumes.
-	from, _ := state.Placement(key)
-	a, _ := state.App(app)
+	from, _ := st.Placement(key)
+	a, _ := st.App(app)
 	hasData := a.KeepsData()
-	if g := state.ColocationGroup(app); g != nil {
-		if homes := state.DataLocationsOf(g); len(homes) > 0 && !state.DataHostIsGone(homes[0].Home) {
+	if g := st.ColocationGroup(app); g != nil {
+		if homes := st.DataLocationsOf(g); len(homes) > 0 && !st.DataHostIsGone(homes[0].Home) {
 			hasData, from.Host = true, homes[0].Host
 		}
 	}
 	if hasData && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
-		remedies := planner.RemediesFor(state, obs, findMirroredCopyInGroup(state, key), req.Host)
+		remedies := planner.RemediesFor(st, obs, findMirroredCopyInGroup(st, key), req.Host)
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host%s", key, from.Host, remedies)
 	}
 	h, ok := a.DataLocation(key.N)
-	if g := state.ColocationGroup(app); !ok && g != nil && len(state.DataLocationsOf(g)) > 0 {
-		h, ok = state.DataLocationsOf(g)[0].Home, true
+	if g := st.ColocationGroup(app); !ok && g != nil && len(st.DataLocationsOf(g)) > 0 {
+		h, ok = st.DataLocationsOf(g)[0].Home, true
 	}
-	if ok && state.DataHostIsGone(h) && !req.Empty && !req.Restore {
+	if ok && st.DataHostIsGone(h) && !req.Empty && !req.Restore {
 		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s",
-			key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
+			key, h.Host, planner.RemediesFor(st, obs, key, req.Host))
 	}
 
-	move := topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}
-	switch files := planner.FindFilesOutsideVolumes(state, obs, key); {
+	move := state.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}
+	switch files := planner.FindFilesOutsideVolumes(st, obs, key); {
 	case req.Empty && files.Any && !hasData && !ok:
 		move.Empty, move.LeavesFiles = false, true
 	case !req.Empty && !req.Restore && files.Mount != "" && from.Host != req.Host:
 		return nil, api.Errorf(api.CodeRejected, "move %s: %s; or add --empty to leave all its data behind", key, files.Mount)
 	}
 
-	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool {
+	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(st, app), func(d topology.AppData) bool {
 		return d.Host != from.Host || d.Host == req.Host || d.MovesWithCopy() && !req.Empty
 	})
-	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
+	res, err := commit(r, aa.raft, state.Command{MoveCopy: &move})
 	return api.MoveResponse{
 		Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left,
-		Group: appGroupMembers(state, app), Warning: planner.QuorumRiskWarningForMove(state, obs, key, req.Host),
+		Group: appGroupMembers(st, app), Warning: planner.QuorumRiskWarningForMove(st, obs, key, req.Host),
 	}, err
 }
 
 // appGroupMembers returns the apps in the group of an app, or nil.
-func appGroupMembers(state *topology.State, app string) []string {
+func appGroupMembers(state *state.State, app string) []string {
 	if g := state.ColocationGroup(app); g != nil {
 		return g.Apps
 	}
@@ -92,20 +93,20 @@ func appGroupMembers(state *topology.State, app string) []string {
 
 // findMirroredCopyInGroup chooses a copy that has a mirror from among the apps that must run on the same host as the given copy.
 // It prefers the given copy, and also falls back to it if none has a mirror.
-func findMirroredCopyInGroup(state *topology.State, key topology.CopyKey) topology.CopyKey {
-	g := state.ColocationGroup(key.App)
+func findMirroredCopyInGroup(st *state.State, key topology.CopyKey) topology.CopyKey {
+	g := st.ColocationGroup(key.App)
 	if g == nil {
 		return key
 	}
-	homes := slices.DeleteFunc(state.DataLocationsOf(g), func(h topology.CopyDataLocation) bool { return len(h.Holders) == 0 })
-	if len(homes) == 0 || slices.ContainsFunc(homes, func(h topology.CopyDataLocation) bool { return h.Key() == key }) {
+	homes := slices.DeleteFunc(st.DataLocationsOf(g), func(h state.CopyDataLocation) bool { return len(h.Holders) == 0 })
+	if len(homes) == 0 || slices.ContainsFunc(homes, func(h state.CopyDataLocation) bool { return h.Key() == key }) {
 		return key
 	}
 	return homes[0].Key()
 }
 
 // copyToMove returns copy n, or the only copy of the app if n is nil.
-func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, error) {
+func copyToMove(state *state.State, app string, n *int) (topology.CopyKey, error) {
 	a, ok := state.App(app)
 	if !ok {
 		return topology.CopyKey{}, api.Errorf(api.CodeNotFound, "move app %q: no such app in mesh %s (ganglion status)", app, state.MeshName())

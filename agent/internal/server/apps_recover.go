@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -24,7 +25,7 @@ func (aa *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	res, err := commit(r, aa.raft, topology.Command{Backup: &topology.RequestBackup{App: r.PathValue("app"), N: n}})
+	res, err := commit(r, aa.raft, state.Command{Backup: &state.RequestBackup{App: r.PathValue("app"), N: n}})
 	return api.BackupResponse{Revision: res.Revision}, err
 }
 
@@ -34,12 +35,12 @@ func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := aa.view.observedState(r.Context())
+	st, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	name := r.PathValue("app")
-	proofs, err := planner.PlanRestoreTests(state, obs, name, n)
+	proofs, err := planner.PlanRestoreTests(st, obs, name, n)
 	if err != nil {
 		return nil, api.Errorf(api.CodeRejected, "verify %s: %v", clip.Text(name), err)
 	}
@@ -49,7 +50,7 @@ func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	r.Header.Del(api.HeaderRequest)
 	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
 	for _, o := range proofs {
-		res, err := commit(r, aa.raft, topology.Command{BeginOneOff: &o})
+		res, err := commit(r, aa.raft, state.Command{BeginOneOff: &o})
 		if err != nil {
 			return nil, err
 		}
@@ -69,38 +70,38 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := aa.raft.LinearizableState(r.Context())
+	st, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
 	// Find the copy to recover.
 	name := r.PathValue("app")
-	if err := checkRightsCoverGroup(r, state, "recover", name); err != nil {
+	if err := checkRightsCoverGroup(r, st, "recover", name); err != nil {
 		return nil, err
 	}
 	// This is a recovery from mirrors, and the app must run on one host together with others. They are all recovered at
 	// once, so address the request to one that has a mirror.
-	if state.ColocationGroup(name) != nil && req.Backup == nil && req.Kept == "" {
-		mirrored := findMirroredCopyInGroup(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
+	if st.ColocationGroup(name) != nil && req.Backup == nil && req.Kept == "" {
+		mirrored := findMirroredCopyInGroup(st, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
 	}
-	into, _ := state.App(name)
+	into, _ := st.App(name)
 	oneDump := into.Spec.DumpPort() != "" && req.Backup != nil
 	if oneDump {
 		n = cmp.Or(n, new(0))
 	}
-	key, err := copyToRecover(state, name, n)
+	key, err := copyToRecover(st, name, n)
 	if err != nil {
 		return nil, err
 	}
-	if _, ok := state.Host(req.Host); !ok && req.Host != "" {
-		return nil, api.Errorf(api.CodeNotFound, "recover %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
+	if _, ok := st.Host(req.Host); !ok && req.Host != "" {
+		return nil, api.Errorf(api.CodeNotFound, "recover %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, st.MeshName())
 	}
 
 	// Find the source of its data.
-	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
-	if move.Source, err = aa.findRestoreSource(r, state, key, req, &resp); err != nil {
+	resp, move := api.RecoverResponse{Copy: key.String()}, state.MoveCopy{App: key.App, N: key.N, Host: req.Host}
+	if move.Source, err = aa.findRestoreSource(r, st, key, req, &resp); err != nil {
 		return nil, aa.withRemediesIfNoBackupExists(r.Context(), err, key, req)
 	}
 	if oneDump && move.Source.Dump != "" {
@@ -108,47 +109,47 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	}
 
 	// Choose the host, from fresh observations.
-	aa.awaitDataHostStatus(r.Context(), state, key)
-	state, obs, err := aa.view.observedState(r.Context()) // read the state again, because the wait may have taken seconds
+	aa.awaitDataHostStatus(r.Context(), st, key)
+	st, obs, err := aa.view.observedState(r.Context()) // read the state again, because the wait may have taken seconds
 	if err != nil {
 		return nil, err
 	}
-	if move, err = planner.ResolveRecoveryRequest(state, obs, move); err != nil {
+	if move, err = planner.ResolveRecoveryRequest(st, obs, move); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)
 	}
-	if err := checkRestoreHost(r, state, move, req.Host); err != nil {
+	if err := checkRestoreHost(r, st, move, req.Host); err != nil {
 		return nil, err
 	}
-	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
+	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > state.Level-state.LineageLevel {
 		return nil, api.Errorf(api.CodeRejected,
 			"recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
 	}
 
 	// Describe the recovery, with its warnings.
-	app, _ := state.App(key.App)
+	app, _ := st.App(key.App)
 	home, _ := app.DataLocation(key.N)
 	move.Source.Interrupts = move.Source.Dump != "" && home.Replaced != "" && obs.Hosts[home.Host].Copies[key].Loading
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
-	resp.Group, resp.Waits = appGroupMembers(state, key.App), planner.WhyRecoveryMustWait(state, obs, move)
-	resp.Warnings = append(planner.RecoveryWarnings(state, obs, move), resp.Doubt.Warnings()...)
+	resp.Group, resp.Waits = appGroupMembers(st, key.App), planner.WhyRecoveryMustWait(st, obs, move)
+	resp.Warnings = append(planner.RecoveryWarnings(st, obs, move), resp.Doubt.Warnings()...)
 	if move.Source.Holder.ID != 0 && !req.WithProject {
-		resp.Warnings = append(resp.Warnings, planner.WarningsForComposeSiblings(state, obs, move)...)
+		resp.Warnings = append(resp.Warnings, planner.WarningsForComposeSiblings(st, obs, move)...)
 	}
 	if !req.WithPeers {
-		resp.Warnings = append(resp.Warnings, planner.ClusteredAppRestoreWarnings(state, obs, key, move.Source)...)
+		resp.Warnings = append(resp.Warnings, planner.ClusteredAppRestoreWarnings(st, obs, key, move.Source)...)
 	}
 	if k := resp.Kept; k != nil && k.Copy == key && k.Relation == topology.RelationUnrelated {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the kept data %s is unrelated to the present data of %s, and may be that of a deleted app", k.ID, key))
 	}
 	if resp.Backup != nil {
-		resp.Warnings = slices.Concat(resp.Warnings, failedProofWarning(state, *resp.Backup),
-			passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
+		resp.Warnings = slices.Concat(resp.Warnings, failedProofWarning(st, *resp.Backup),
+			passwordWarning(st, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
 	}
 
 	if req.DryRun {
 		return resp, nil
 	}
-	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
+	res, err := commit(r, aa.raft, state.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
 }
@@ -168,11 +169,11 @@ func (aa *appsAPI) withRemediesIfNoBackupExists(ctx context.Context, err error, 
 // loadDumpIntoPeers restores a database dump into a running, self-replicating app. The dump is fed to the copy that has the
 // primary role. resp.Backup must already identify the dump.
 func (aa *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.RecoverRequest, resp api.RecoverResponse) (any, error) {
-	state, obs, err := aa.view.observedState(r.Context())
+	st, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	load, err := planner.PlanDumpImport(state, obs, app, req.Host, topology.Load{Target: resp.Backup.Target, Snapshot: resp.Backup.ID})
+	load, err := planner.PlanDumpImport(st, obs, app, req.Host, state.Load{Target: resp.Backup.Target, Snapshot: resp.Backup.ID})
 	if err != nil {
 		return nil, api.Errorf(api.CodeRejected, "restore %s: %v", app, err)
 	}
@@ -182,17 +183,17 @@ func (aa *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.Recove
 	}
 
 	resp.Live, resp.From, resp.To, resp.Taken = true, load.Host, load.Host, resp.Backup.Taken
-	resp.Warnings = slices.Concat(resp.Doubt.Warnings(), failedProofWarning(state, *resp.Backup), backupContentWarnings(*resp.Backup, intent.App{}))
+	resp.Warnings = slices.Concat(resp.Doubt.Warnings(), failedProofWarning(st, *resp.Backup), backupContentWarnings(*resp.Backup, intent.App{}))
 	if req.DryRun {
 		return resp, nil
 	}
-	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: &load})
+	res, err := commit(r, aa.raft, state.Command{BeginOneOff: &load})
 	resp.Revision = res.Revision
 	return resp, err
 }
 
 // failedProofWarning warns if a backup has failed its proof, and names the last one of its copy that has passed.
-func failedProofWarning(state *topology.State, b api.Backup) []string {
+func failedProofWarning(state *state.State, b api.Backup) []string {
 	var key topology.CopyKey
 	if !b.ProofFailed || key.UnmarshalText([]byte(b.Copy)) != nil {
 		return nil
@@ -208,7 +209,7 @@ func failedProofWarning(state *topology.State, b api.Backup) []string {
 // passwordWarning warns that restored data may contain other passwords than the app expects. It does so if the app's secrets
 // or environment differ from those of the app that was backed up. Databases typically read such passwords only when they
 // first initialize their data.
-func passwordWarning(state *topology.State, b api.Backup, destApp intent.App) []string {
+func passwordWarning(state *state.State, b api.Backup, destApp intent.App) []string {
 	name, _, _ := strings.Cut(b.Copy, "/")
 	from, _ := state.App(name)
 	if len(destApp.Secrets)+len(destApp.Run.Env) == 0 || maps.Equal(from.Spec.Secrets, destApp.Secrets) && maps.Equal(from.Spec.Run.Env, destApp.Run.Env) {
@@ -241,36 +242,36 @@ func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string)
 // findRestoreSource looks up the backup or the kept data directory that a recovery request names, and adds it to the
 // response. If the request names neither, it returns the zero Source, and the copy is recovered from a mirror.
 func (aa *appsAPI) findRestoreSource(
-	r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse,
-) (topology.Source, error) {
+	r *http.Request, st *state.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse,
+) (state.Source, error) {
 	switch {
 	case req.Backup != nil && req.Kept != "":
-		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
+		return state.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
 	case req.Backup != nil:
-		series, doubt, err := aa.findBackups(r, state, key, *req.Backup)
+		series, doubt, err := aa.findBackups(r, st, key, *req.Backup)
 		if err != nil {
-			return topology.Source{}, err
+			return state.Source{}, err
 		}
 		b := series[len(series)-1]
 		resp.Backup, resp.Doubt = &b, doubt
-		from := topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
+		from := state.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
 		if b.Dump {
-			from.Dump, err = appThatLoadsDump(state, key, b)
+			from.Dump, err = appThatLoadsDump(st, key, b)
 		}
 		return from, err
 	case req.Kept == "":
-		return topology.Source{}, nil
+		return state.Source{}, nil
 	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an earlier app of that name may have belonged to another operator
-		return topology.Source{}, outOfScopeError(r, "restore kept data")
+		return state.Source{}, outOfScopeError(r, "restore kept data")
 	}
 	k, err := aa.view.findKeptData(r.Context(), "restore", req.Kept)
 	resp.Kept = &k
-	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
+	return state.Source{Holder: state.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
 }
 
 // appThatLoadsDump returns the app whose declared command loads a dump into a copy: the copy's own app, or else the app that
 // the backup was taken of.
-func appThatLoadsDump(state *topology.State, key topology.CopyKey, b api.Backup) (string, error) {
+func appThatLoadsDump(state *state.State, key topology.CopyKey, b api.Backup) (string, error) {
 	into, _ := state.App(key.App)
 	if why := into.Spec.WhyNoDump(); why != "" {
 		return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and %s; restore it into another app with --as", key, b.ID, why)
@@ -291,7 +292,7 @@ const dataHostFailureTimeout = 15 * time.Second
 
 // awaitDataHostStatus waits until the host that has a copy's data reports again, or gossip marks it as failed. A host that
 // has just died would otherwise still count as alive.
-func (aa *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State, key topology.CopyKey) {
+func (aa *appsAPI) awaitDataHostStatus(ctx context.Context, state *state.State, key topology.CopyKey) {
 	ctx, cancel := context.WithTimeout(ctx, dataHostFailureTimeout)
 	defer cancel()
 	app, _ := state.App(key.App)
@@ -307,7 +308,7 @@ func (aa *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.Stat
 // checkRestoreHost guards against restoring a backup on a worker, which is a less trusted host. The worker would receive the
 // credentials for the whole backup repository. So the user must name the worker explicitly, and must have rights for the
 // whole mesh.
-func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, requestedHost string) error {
+func checkRestoreHost(r *http.Request, state *state.State, move state.MoveCopy, requestedHost string) error {
 	switch to, _ := state.Host(move.Host); {
 	case !to.Worker || move.Source.Target == "":
 		return nil
@@ -322,7 +323,7 @@ func checkRestoreHost(r *http.Request, state *topology.State, move topology.Move
 }
 
 // copyToRecover returns copy n, or the only copy of the app that has data if n is nil.
-func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey, error) {
+func copyToRecover(state *state.State, app string, n *int) (topology.CopyKey, error) {
 	a, ok := state.App(app)
 	switch {
 	case !ok:
@@ -344,7 +345,7 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 // findBackups searches the backup repositories for the backup that the user has asked for. That backup is last in the
 // returned list, after its predecessors. The second result warns if the choice was not clear-cut.
 func (aa *appsAPI) findBackups(
-	r *http.Request, state *topology.State, key topology.CopyKey, choice api.BackupChoice,
+	r *http.Request, st *state.State, key topology.CopyKey, choice api.BackupChoice,
 ) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
 	choice.Of = cmp.Or(choice.Of, key.String())
 	name, _, _ := strings.Cut(choice.Of, "/")
@@ -352,16 +353,16 @@ func (aa *appsAPI) findBackups(
 		return nil, ambiguity, err
 	}
 
-	app, _ := state.App(name)
+	app, _ := st.App(name)
 	declared, _ := app.Spec.Backup()
 	if rightsOf(r).Scoped() && (choice.Mesh != "" || declared.To == "" || cmp.Or(choice.Target, declared.To) != declared.To) {
 		return nil, ambiguity, outOfScopeError(r, "restore from another mesh, or from a target that the app does not declare")
 	}
-	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesContainerAndNative(app.Spec, into.Spec) {
+	if into, _ := st.App(key.App); rightsOf(r).Confined && state.MixesContainerAndNative(app.Spec, into.Spec) {
 		return nil, ambiguity, outOfScopeError(r, "restore files between an image and a program of the hosts")
 	}
 
-	list, err := aa.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(choice.Target, declared.To), Of: choice.Of, Mesh: choice.Mesh})
+	list, err := aa.backups.List(r.Context(), st, api.BackupQuery{Target: cmp.Or(choice.Target, declared.To), Of: choice.Of, Mesh: choice.Mesh})
 	if err != nil {
 		return nil, ambiguity, err
 	}
@@ -374,13 +375,13 @@ func (aa *appsAPI) findBackups(
 	if rightsOf(r).Scoped() {
 		list.Backups = slices.DeleteFunc(list.Backups, func(b api.Backup) bool { return b.Foreign })
 	}
-	return chooseBackups(state, list.Backups, key, choice)
+	return chooseBackups(st, list.Backups, key, choice)
 }
 
 // chooseBackups picks the backup to restore, by the ID or time that the user has given. That backup is last in the returned
 // list, after the earlier backups of the same data.
 func chooseBackups(
-	state *topology.State, list []api.Backup, key topology.CopyKey, choice api.BackupChoice,
+	state *state.State, list []api.Backup, key topology.CopyKey, choice api.BackupChoice,
 ) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
 	subject := clip.Text(choice.Of)
 	if choice.ID != "" {

@@ -4,13 +4,14 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 func TestBackupIsRestoredToAWorkerOnlyIfAFullOperatorNamesIt(t *testing.T) {
 	w := latestWorld(t)
 	w.Enrol("h1")
-	w.Must(topology.Command{EnrolHost: &topology.EnrolHost{Name: "w1", ID: "id-w1", Worker: true}})
+	w.Must(state.Command{EnrolHost: &state.EnrolHost{Name: "w1", ID: "id-w1", Worker: true}})
 	all, db := asOperator(w, "all", topology.Rights{}), asOperator(w, "db", topology.Rights{Apps: []string{"db"}})
 	for _, c := range []struct {
 		by                  *http.Request
@@ -23,7 +24,7 @@ func TestBackupIsRestoredToAWorkerOnlyIfAFullOperatorNamesIt(t *testing.T) {
 		{all, "w1", "", "s3", false},
 		{all, "w1", "w1", "s3", true},
 	} {
-		move := topology.MoveCopy{App: "db", Host: c.host, Source: topology.Source{Target: c.target}}
+		move := state.MoveCopy{App: "db", Host: c.host, Source: state.Source{Target: c.target}}
 		if err := checkRestoreHost(c.by, w.State, move, c.named); (err == nil) != c.allowed {
 			t.Errorf("%s to %+v, named %q: %v", rightsOf(c.by), move, c.named, err)
 		}

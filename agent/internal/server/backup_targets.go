@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -104,7 +104,7 @@ func (a *backupTargetsAPI) postInitRepository(r *http.Request, _ []byte) (any, e
 
 // checkMeshBackupAccess keeps users who logged in with a token from adding or changing a backup target that stores the
 // mesh's own state. Those backups contain the mesh's private keys.
-func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
+func checkMeshBackupAccess(r *http.Request, state *state.State, targets []intent.BackupTarget) error {
 	if _, ok := operatorOf(r); !ok {
 		return nil
 	}
@@ -126,13 +126,13 @@ func (a *backupTargetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	res, err := commit(r, a.raft, topology.Command{DeleteTarget: &topology.DeleteTarget{Name: name}})
+	res, err := commit(r, a.raft, state.Command{DeleteTarget: &state.DeleteTarget{Name: name}})
 	if err != nil {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeBackupTarget, Name: name}
 	return api.ApplyResponse{
 		Revision: res.Revision, Changes: []intent.Change{gone},
-		Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone}),
+		Unguarded: state.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone}),
 	}, nil
 }

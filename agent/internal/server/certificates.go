@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -17,11 +18,11 @@ type certificatesAPI struct {
 }
 
 func (a *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
-	state, err := a.raft.LinearizableState(r.Context())
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	_, authority := topology.CertificateKeys(state)
+	_, authority := state.CertificateKeys(st)
 	block, _ := pem.Decode([]byte(authority.Public))
 	if block == nil {
 		return nil, api.Errorf(api.CodeRejected, `read the root of the mesh's CA: there is none yet; it comes with the first route that has tls = "mesh"`)
@@ -38,19 +39,19 @@ func (a *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	if len(req.Names) > topology.MaxRoutes {
-		return nil, api.Errorf(api.CodeInvalid, "renew certificates: %d names, the limit is %d", len(req.Names), topology.MaxRoutes)
+	if len(req.Names) > state.MaxRoutes {
+		return nil, api.Errorf(api.CodeInvalid, "renew certificates: %d names, the limit is %d", len(req.Names), state.MaxRoutes)
 	}
 	for try := 1; ; try++ { // the leader may record a certificate between the read and the commit
-		state, err := a.raft.LinearizableState(r.Context())
+		st, err := a.raft.LinearizableState(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		put, rejected := topology.NewRenewal(state, req.Names, req.Keys)
+		put, rejected := state.NewRenewal(st, req.Names, req.Keys)
 		if rejected != nil {
 			return nil, mesh.Rejection(rejected)
 		}
-		res, err := commit(r, a.raft, topology.Command{PutCertificates: &put})
+		res, err := commit(r, a.raft, state.Command{PutCertificates: &put})
 		if res.Err == nil || res.Err.Kind != topology.RejectConflict || try == renewTries {
 			return api.ApplyResponse{Revision: res.Revision}, err
 		}

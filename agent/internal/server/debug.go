@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -155,12 +155,12 @@ func (d *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
 }
 
 // stateForBugReport selects the parts of the state that go into a bug report. It omits keys, tokens and secrets.
-func stateForBugReport(s *topology.State) map[string]any {
+func stateForBugReport(s *state.State) map[string]any {
 	return map[string]any{
 		"era": s.Era(), "revision": s.Revision(), "level": s.FeatureLevel(),
 		"hosts": s.Hosts(), "apps": s.Apps(), "placements": s.Placements(), "leases": s.Leases(), "orphans": s.Orphans(), "transfers": s.Transfers(),
 		"reflexes": s.Reflexes(), "senses": s.Senses(), "stages": s.RuleRollouts(), "programs": s.Programs(), "backup_targets": s.BackupTargets(),
-		"ingress": topology.IngressOf(s), "notifies": topology.NotifiesOf(s), "host_blocks": topology.HostBlocksOf(s),
+		"ingress": state.IngressOf(s), "notifies": state.NotifiesOf(s), "host_blocks": state.HostBlocksOf(s),
 	}
 }
 

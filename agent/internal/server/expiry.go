@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -23,13 +24,13 @@ func expiresSoon(from, until, now time.Time) bool {
 
 // addAppCertificateExpiry sets RouteStatus.AppUntil if the app still uses an older certificate that expires soon. The
 // state has only the dates of the current certificate, so the older one is read from its secret.
-func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, state *topology.State, st topology.AppStatus) {
+func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, current *state.State, st topology.AppStatus) {
 	for i, route := range st.Routes {
-		pair, stale := topology.OldestCertificateInUse(state, st.App, route.Name)
+		pair, stale := state.OldestCertificateInUse(current, st.App, route.Name)
 		if !stale {
 			continue
 		}
-		text, err := s.vault.Open(ctx, state, pair.Name, pair.Version)
+		text, err := s.vault.Open(ctx, current, pair.Name, pair.Version)
 		if err != nil {
 			continue // a copy that lacks its secret reports that itself
 		}
@@ -41,7 +42,7 @@ func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, state *topology
 
 // expiringTokens returns the operators' tokens that are in use and expire soon, unless a longer-lasting token has the
 // same operator name. It skips tokens issued for less than a week, which are meant to expire.
-func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.ExpiringToken) {
+func expiringTokens(tokens []state.PutToken, now time.Time) (list []api.ExpiringToken) {
 	for _, t := range tokens {
 		if !t.IsOperatorToken() || t.Terms.Expires == 0 || t.Expired(now) || t.Terms.LastUsed == 0 && len(t.Terms.Keys) == 0 {
 			continue
@@ -51,7 +52,7 @@ func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.Expir
 			continue
 		}
 
-		succeeds := func(o topology.PutToken) bool {
+		succeeds := func(o state.PutToken) bool {
 			return o.IsOperatorToken() && o.Terms.Operator == t.Terms.Operator && (o.Terms.Expires == 0 || o.Terms.Expires > t.Terms.Expires)
 		}
 		if !slices.ContainsFunc(tokens, succeeds) {

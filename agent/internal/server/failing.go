@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -25,9 +26,9 @@ func (s appStatuses) find(app string) *topology.AppStatus {
 
 // addIngressReports adds what the ingress proxies have observed to the status of the apps: which apps fail their requests,
 // which answer them, and which copies have been ejected as outliers.
-func (s appStatuses) addIngressReports(state *topology.State, obs topology.Observations, reports HostReports) {
+func (s appStatuses) addIngressReports(current *state.State, obs state.Observations, reports HostReports) {
 	now := time.Now()
-	for _, host := range topology.IngressHosts(state) {
+	for _, host := range state.IngressHosts(current) {
 		r, _ := reports.Of(host, now).Current()
 		for _, f := range r.Failing {
 			addFailingAppReport(s.find(f.App), host, f)
@@ -50,7 +51,7 @@ func (s appStatuses) addIngressReports(state *topology.State, obs topology.Obser
 }
 
 // presumeCopiesWithoutAgent marks the copies of an app that answers its requests, if they have outlived their agent.
-func presumeCopiesWithoutAgent(st *topology.AppStatus, obs topology.Observations) {
+func presumeCopiesWithoutAgent(st *topology.AppStatus, obs state.Observations) {
 	for i, c := range st.Copies {
 		if obs.Hosts[c.Host].NoAgent && st.Kind != intent.KindSingleton {
 			st.Copies[i].Presumed = true
@@ -85,7 +86,7 @@ func (s appStatuses) addOutlier(copyID, host string) {
 }
 
 // addHostsThatCannotReachApp sets AppStatus.UnreachableFrom. It ignores the reports of workers, which are not trusted.
-func (s appStatuses) addHostsThatCannotReachApp(state *topology.State, reports HostReports) {
+func (s appStatuses) addHostsThatCannotReachApp(state *state.State, reports HostReports) {
 	now := time.Now()
 	for h := range state.EachHost() {
 		r, _ := reports.Of(h.Name, now).Current()

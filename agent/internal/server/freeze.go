@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -84,7 +84,7 @@ func (a *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := a.raft.LinearizableState(r.Context())
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -100,18 +100,18 @@ func (a *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	if c, err := callerOf(r); err == nil && (c.isAgent() || c.via == callerLocal) {
 		by = c.peer.Host
 	}
-	thaw := topology.Thaw{Epoch: max(a.freeze.Epoch(), state.LastThaw().Epoch) + 1, By: by}
-	if state.FeatureLevel() >= topology.AccessLevel {
+	thaw := state.Thaw{Epoch: max(a.freeze.Epoch(), st.LastThaw().Epoch) + 1, By: by}
+	if st.FeatureLevel() >= state.AccessLevel {
 		thaw.User = requesterOf(r)
 	}
-	if _, err := commit(r, a.raft, topology.Command{Thaw: &thaw}); err != nil {
+	if _, err := commit(r, a.raft, state.Command{Thaw: &thaw}); err != nil {
 		return nil, err
 	}
 
-	if state, err = a.raft.LinearizableState(r.Context()); err != nil {
+	if st, err = a.raft.LinearizableState(r.Context()); err != nil {
 		return nil, err
 	}
-	if err := a.leader.PublishThaw(state); err != nil {
+	if err := a.leader.PublishThaw(st); err != nil {
 		return nil, err
 	}
 	return a.getLocalFreeze(r, nil)

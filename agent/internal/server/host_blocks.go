@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -24,23 +24,23 @@ func checkHostSettingsAccess(r *http.Request, changes []intent.Change) error {
 }
 
 // checkRepairConsentAccess lets only administrators give the consent of local_repair.
-func checkRepairConsentAccess(r *http.Request, state *topology.State, intents intent.Intents) error {
+func checkRepairConsentAccess(r *http.Request, st *state.State, intents intent.Intents) error {
 	if isAdmin(r) {
 		return nil
 	}
-	if declaration, found := topology.FindNewRepairConsent(state, intents); found {
+	if declaration, found := state.FindNewRepairConsent(st, intents); found {
 		return asAdmin.deniedf("declare %s: only administrators may, because of local_repair", clip.Text(declaration))
 	}
 	return nil
 }
 
 // repairWarnings warns of the hosts on which the local_repair of a new or changed rule has no effect.
-func repairWarnings(intents intent.Intents, state *topology.State, obs topology.Observations) []string {
-	if _, found := topology.FindNewRepairConsent(state, intents); !found {
+func repairWarnings(intents intent.Intents, st *state.State, obs state.Observations) []string {
+	if _, found := state.FindNewRepairConsent(st, intents); !found {
 		return nil
 	}
 	var refusing []string
-	for h := range state.EachHost() {
+	for h := range st.EachHost() {
 		if o := obs.Hosts[h.Name]; o.Reported && o.Settings == nil {
 			refusing = append(refusing, h.Name)
 		}
@@ -55,23 +55,23 @@ const takeBlocksAdvice = "write allow_host_blocks = true into agent.hcl there an
 
 func (a *hostsAPI) deleteHostSettings(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commit(r, a.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
+	res, err := commit(r, a.raft, state.Command{DeleteHostBlock: &state.DeleteHostBlock{Name: name}})
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
 }
 
 // stateWithNewHostSettings returns the state as it would be if only the request's "host" declarations, which configure the
 // agents, were applied.
-func stateWithNewHostSettings(state *topology.State, req api.ApplyRequest, intents intent.Intents) *topology.State {
-	return topology.WithHostBlocks(state, topology.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune})
+func stateWithNewHostSettings(st *state.State, req api.ApplyRequest, intents intent.Intents) *state.State {
+	return state.WithHostBlocks(st, state.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune})
 }
 
 // hostWarnings returns warnings about the host settings in a request: settings that some host will ignore, and apps that
 // will lose access to a mounted host path. The given state and observations must already reflect the new settings.
-func hostWarnings(r *http.Request, intents intent.Intents, newState *topology.State, obs topology.Observations) (out []string) {
+func hostWarnings(r *http.Request, intents intent.Intents, newState *state.State, obs state.Observations) (out []string) {
 	for _, block := range intents.Hosts {
 		hosts := newState.Hosts
 		if h, ok := newState.Host(block.Name); ok {
-			hosts = func() []topology.Host { return []topology.Host{h} }
+			hosts = func() []state.Host { return []state.Host{h} }
 		} else if block.Name != intent.AllHosts {
 			out = append(out, fmt.Sprintf("host %q: the mesh has no such host; the block takes effect when it joins", block.Name))
 			continue
@@ -93,9 +93,9 @@ func hostWarnings(r *http.Request, intents intent.Intents, newState *topology.St
 	return out
 }
 
-func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.Observations) (out []string) {
+func ignoredKeyWarnings(block intent.Host, hosts []state.Host, obs state.Observations) (out []string) {
 	var refusing []string
-	overriddenOn, keys := map[string][]string{}, topology.KeysSetIn(block)
+	overriddenOn, keys := map[string][]string{}, state.KeysSetIn(block)
 	for _, h := range hosts {
 		o := obs.Hosts[h.Name]
 		if o.Settings == nil {
@@ -128,12 +128,12 @@ func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.O
 
 // describeHostSettings shows which of a host's settings are declared centrally, and which come from its local agent.hcl. It
 // returns nil for a host that does not accept central settings.
-func describeHostSettings(h topology.Host, o topology.HostObs, waitReason, hostBeingUpdated string) *api.HostSettings {
+func describeHostSettings(h state.Host, o state.HostObs, waitReason, hostBeingUpdated string) *api.HostSettings {
 	if o.Settings == nil && waitReason == "" {
 		return nil
 	}
-	localKeys := topology.SourceOf(o.Settings).Own
-	declared := slices.DeleteFunc(topology.KeysSetIn(h.Settings.Get().Spec), func(key string) bool { return slices.Contains(localKeys, key) })
+	localKeys := state.SourceOf(o.Settings).Own
+	declared := slices.DeleteFunc(state.KeysSetIn(h.Settings.Get().Spec), func(key string) bool { return slices.Contains(localKeys, key) })
 	if len(o.OwnLabels) > 0 {
 		localKeys = append([]string{"labels"}, localKeys...)
 	}

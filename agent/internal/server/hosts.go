@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -42,7 +43,7 @@ func (a *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	return a.listHosts(r, state), nil
 }
 
-func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host {
+func (a *hostsAPI) listHosts(r *http.Request, st *state.State) []api.Host {
 	now := time.Now()
 	roles := map[string]string{}
 	for _, p := range a.view.raftServers() {
@@ -55,14 +56,14 @@ func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 	}
 
 	all := a.pool.Members()
-	members, obs, closed := mesh.ByName(all), a.leader.Observations(state), a.leader.ClosedPorts(all, now)
-	maintenance := planner.DescribeMaintenance(state, obs)
-	waits := planner.PlanHostSettingsRollout(state, obs, a.leader.Voters).Waits
-	cordonsIgnored := planner.WhyCordonsAreIgnored(state, obs)
+	members, obs, closed := mesh.ByName(all), a.leader.Observations(st), a.leader.ClosedPorts(all, now)
+	maintenance := planner.DescribeMaintenance(st, obs)
+	waits := planner.PlanHostSettingsRollout(st, obs, a.leader.Voters).Waits
+	cordonsIgnored := planner.WhyCordonsAreIgnored(st, obs)
 
-	out, ingress := []api.Host{}, topology.IngressHosts(state)
-	for _, h := range state.Hosts() {
-		line := a.describeHost(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
+	out, ingress := []api.Host{}, state.IngressHosts(st)
+	for _, h := range st.Hosts() {
+		line := a.describeHost(st, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if line.Status != statusJoining {
 			line.Notes = append(mesh.WarningsFromTexts(troubles.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
@@ -71,7 +72,7 @@ func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 		}
 		line.Notes, line.Note = mesh.FormatWarnings(line.Notes)
 		line.Reflexes = filterRuleTroublesByAccess(r, line.Reflexes)
-		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.HostBeingConfigured(state))
+		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], state.HostBeingConfigured(st))
 		if waits[h.Name] != "" && rightsOf(r).Scoped() {
 			// Use a generic text, because the real one may name apps that this caller is not allowed to see.
 			line.Settings.Waits = "it is not its turn, or its agent restarts"
@@ -85,7 +86,7 @@ func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 			}
 		}
 		if r.URL.Query().Get("data") == "true" {
-			line.Data = visibleData(r, a.view.appDataOnHost(state, h, now))
+			line.Data = visibleData(r, a.view.appDataOnHost(st, h, now))
 		}
 		out = append(out, line)
 	}
@@ -112,7 +113,7 @@ const (
 	statusJoining = "joining" // the host has just enrolled, and is not yet in gossip or has not yet reported
 )
 
-func hostStatus(m gossip.Member, o topology.HostObs) string {
+func hostStatus(m gossip.Member, o state.HostObs) string {
 	switch {
 	case o.Joining:
 		return statusJoining
@@ -125,7 +126,7 @@ func hostStatus(m gossip.Member, o topology.HostObs) string {
 }
 
 // countCopiesOn counts the copies placed on a host, except finished runs of jobs.
-func countCopiesOn(state *topology.State, host string) (n int) {
+func countCopiesOn(state *state.State, host string) (n int) {
 	for _, p := range state.PlacementsOn(host) {
 		if !state.IsFinishedJobRun(p) {
 			n++
@@ -134,7 +135,7 @@ func countCopiesOn(state *topology.State, host string) (n int) {
 	return n
 }
 
-func (a *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
+func (a *hostsAPI) describeHost(state *state.State, h state.Host, m gossip.Member, o state.HostObs, role string, now time.Time) api.Host {
 	line := api.Host{
 		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
 		Labels: map[string]string{}, Copies: countCopiesOn(state, h.Name), Vitals: mesh.VitalsOf(a.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
@@ -193,7 +194,7 @@ func (a *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 	}
-	set := topology.SetDrain{Host: r.PathValue("host"), Drain: topology.DrainDraining, MayStop: req.Stop}
+	set := state.SetDrain{Host: r.PathValue("host"), Drain: topology.DrainDraining, MayStop: req.Stop}
 	if r.URL.Path == "/v1/hosts/"+set.Host+"/undrain" {
 		set.Drain, set.MayStop = topology.DrainNone, false
 	} else if req.MoveData {
@@ -201,13 +202,13 @@ func (a *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 	} else if node := a.raft.Node(); node != nil {
-		a.view.inspector.Inspect(r.Context(), topology.Inquiry{Needs: node.State().NeedsOfCopiesOn(set.Host)})
+		a.view.inspector.Inspect(r.Context(), state.Inquiry{Needs: node.State().NeedsOfCopiesOn(set.Host)})
 	}
 	return a.drain(r, set)
 }
 
-func (a *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
-	res, err := commit(r, a.raft, topology.Command{SetDrain: &set})
+func (a *hostsAPI) drain(r *http.Request, set state.SetDrain) (any, error) {
+	res, err := commit(r, a.raft, state.Command{SetDrain: &set})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
@@ -232,14 +233,14 @@ func joinUnplacedReasons(stay []topology.Unplaced) string {
 	return strings.Join(why, "; ")
 }
 
-func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) error {
+func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []state.MoveCopy) error {
 	request := r.Header.Get(api.HeaderRequest)
 	defer r.Header.Set(api.HeaderRequest, request)
 	for _, m := range moves {
 		// The idempotency key can cover only one command, so save it for the drain that follows. The moves need none,
 		// because a retry skips those already in progress.
 		r.Header.Del(api.HeaderRequest)
-		if _, err := commit(r, a.raft, topology.Command{MoveCopy: &m}); err != nil {
+		if _, err := commit(r, a.raft, state.Command{MoveCopy: &m}); err != nil {
 			return err
 		}
 	}
@@ -248,7 +249,7 @@ func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) er
 
 // floatingAddressesAt lists the floating addresses that a host holds. A fresh report overrules the lease: the host may have
 // failed to add the address, or may be releasing it.
-func floatingAddressesAt(host string, held []topology.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
+func floatingAddressesAt(host string, held []state.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
 	for _, a := range held {
 		if a.Host == host && (!fresh || slices.Contains(r.Wants, a.Address)) {
 			out = append(out, api.HostAddress{Address: a.Address, Token: a.Token})

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -28,28 +29,28 @@ func (a *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	}
 
 	name := r.PathValue("host")
-	state, err := a.raft.LinearizableState(r.Context())
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	h, ok := state.Host(name)
+	h, ok := st.Host(name)
 	if !ok {
-		return describePastRemoval(state, name)
+		return describePastRemoval(st, name)
 	}
-	if len(state.Hosts()) == 1 {
+	if len(st.Hosts()) == 1 {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, a.self.MeshName())
 	}
-	if allOthersAreWorkers(state, name) {
+	if allOthersAreWorkers(st, name) {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
 	}
 
 	// A reachable host is drained and deletes its files before it is removed. An unreachable one can be removed only with
 	// --force.
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
-	rm := topology.RemoveHost{Name: name, ID: h.ID}
+	rm := state.RemoveHost{Name: name, ID: h.ID}
 	if a.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
 		rm.Drained = true
-		out.Waiting, err = a.advanceDrainAndCleanup(r, state, h, req.Force, &out)
+		out.Waiting, err = a.advanceDrainAndCleanup(r, st, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; "+
 			"start it and try again, or remove it without that proof (--force)", name)
@@ -67,7 +68,7 @@ func (a *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 
 // isReachable reports whether a host can be asked to remove its copies and files: gossip sees it alive, or it reports to
 // the leader. A host that has only just gone silent still counts.
-func (a *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
+func (a *hostsAPI) isReachable(h state.Host, now time.Time) bool {
 	m, known := gossip.Find(a.pool.Members(), h.Name)
 	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
 		return true
@@ -77,23 +78,23 @@ func (a *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
 }
 
 // advanceDrainAndCleanup drains a host and checks that it has removed its files. It returns the reason to wait, or "" when done.
-func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
+func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, st *state.State, h state.Host, force bool, out *api.Removal) (string, error) {
 	if !h.Removing {
 		if waits, err := a.evacuateData(r, h, force); err != nil || waits != "" {
 			return waits, err
 		}
-		if _, err := a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
+		if _, err := a.drain(r, state.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
 			return "", err
 		}
 		return "it is being emptied", nil
 	}
 	if h.Drain != topology.DrainDrained {
-		return a.whyNotDrained(state, h.Name), nil
+		return a.whyNotDrained(st, h.Name), nil
 	}
 
 	rep, ok := a.reports.Of(h.Name, time.Now()).Current()
 	switch {
-	case !ok || rep.HostID != h.ID || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
+	case !ok || rep.HostID != h.ID || rep.SliceIndex < st.AssignmentsOf(h.Name).Index:
 		return "it has not yet reported its remaining copies and files", nil
 	case len(rep.Copies) > 0:
 		return fmt.Sprintf("%d copies still run there", len(rep.Copies)), nil
@@ -111,8 +112,8 @@ func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, state *topology.State
 
 // evacuateData moves the data off a host that is to be removed, and drains it. It returns the reason to wait, or "" when
 // done. With force, data that cannot move does not stop the removal.
-func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
-	state, obs, err := a.view.observedStateWithNeeds(r.Context(), func(s *topology.State) (ask topology.Inquiry) {
+func (a *hostsAPI) evacuateData(r *http.Request, h state.Host, force bool) (string, error) {
+	st, obs, err := a.view.observedStateWithNeeds(r.Context(), func(s *state.State) (ask state.Inquiry) {
 		if h.Drain == topology.DrainNone { // during a drain, the leader asks by itself
 			ask.Needs = s.NeedsOfCopiesOn(h.Name)
 		}
@@ -121,7 +122,7 @@ func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (s
 	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
 		return "", err
 	}
-	plan := planner.PlanDataEvacuation(state, obs, h.Name)
+	plan := planner.PlanDataEvacuation(st, obs, h.Name)
 	if len(plan.Stay) > 0 && !force {
 		again := "remove it again"
 		if h.Drain != topology.DrainNone {
@@ -131,21 +132,21 @@ func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (s
 			h.Name, joinUnplacedReasons(plan.Stay), again)
 	}
 	if err = a.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
-		_, err = a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
+		_, err = a.drain(r, state.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
 	}
 	return plan.Waits, err
 }
 
 // whyNotDrained explains why a host is not drained yet, with the reason for one copy if it is known.
-func (a *hostsAPI) whyNotDrained(state *topology.State, host string) string {
-	placed := state.PlacementsOn(host)
+func (a *hostsAPI) whyNotDrained(st *state.State, host string) string {
+	placed := st.PlacementsOn(host)
 	if len(placed) == 0 {
 		return "its copies are being stopped"
 	}
 	text := fmt.Sprintf("%d copies are still placed on it", len(placed))
 	if d := a.leader.Decision(); d != nil {
 		for _, u := range slices.Concat(d.Stays, d.Unplaced) {
-			if slices.ContainsFunc(placed, func(p topology.Placement) bool { return p.Key() == u.Copy }) {
+			if slices.ContainsFunc(placed, func(p state.Placement) bool { return p.Key() == u.Copy }) {
 				return text + ": " + u.Copy.String() + ": " + u.Reason
 			}
 		}
@@ -155,7 +156,7 @@ func (a *hostsAPI) whyNotDrained(state *topology.State, host string) string {
 
 // removeFromQuorum takes a host's Raft server out of the quorum. It returns the reason to wait, or "" when done. If the
 // host is the leader, it transfers leadership first.
-func (a *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (string, error) {
+func (a *hostsAPI) removeFromQuorum(ctx context.Context, h state.Host) (string, error) {
 	if h.Name == a.self.Name {
 		node := a.raft.Node()
 		if node == nil {
@@ -180,8 +181,8 @@ func (a *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (strin
 
 // unenrol takes the host off the roster, which revokes its identity. The leader's loop emits
 // the event.
-func (a *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Removal) (any, error) {
-	res, err := commit(r, a.raft, topology.Command{RemoveHost: &rm})
+func (a *hostsAPI) unenrol(r *http.Request, rm state.RemoveHost, out api.Removal) (any, error) {
+	res, err := commit(r, a.raft, state.Command{RemoveHost: &rm})
 	if err != nil {
 		return nil, err
 	}
@@ -201,10 +202,10 @@ func (a *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 
 // addExposedSecrets lists in the response the secrets that a removed host had access to, so that the user can rotate them.
 // For each secret, it also lists the backup targets and the stateful apps that use it.
-func addExposedSecrets(out *api.Removal, state *topology.State) {
-	r, _ := state.Revoked(out.ID)
+func addExposedSecrets(out *api.Removal, st *state.State) {
+	r, _ := st.Revoked(out.ID)
 	out.WithData, out.Passwords, out.Credentials = map[string][]string{}, map[string][]string{}, map[string][]string{}
-	for _, t := range state.BackupTargets() {
+	for _, t := range st.BackupTargets() {
 		for _, name := range t.Spec.SecretNames() {
 			switch {
 			case !slices.Contains(r.Secrets, name):
@@ -216,7 +217,7 @@ func addExposedSecrets(out *api.Removal, state *topology.State) {
 		}
 	}
 
-	for a := range state.AppEntries() {
+	for a := range st.AppEntries() {
 		for name, use := range a.Spec.Secrets { // order does not matter
 			if a.KeepsData() && use.Certificate == "" && slices.Contains(r.Secrets, name) {
 				out.WithData[name] = append(out.WithData[name], a.Spec.Name)
@@ -225,10 +226,10 @@ func addExposedSecrets(out *api.Removal, state *topology.State) {
 	}
 
 	for _, name := range r.Secrets {
-		switch x, ok := topology.SecretsOf(state).Get(name); {
-		case name == topology.CertificateSecretPrefix:
+		switch x, ok := state.SecretsOf(st).Get(name); {
+		case name == state.CertificateSecretPrefix:
 			out.Certificates = true
-		case topology.IsInternalSecret(name):
+		case state.IsInternalSecret(name):
 			out.CertificateKeys = true
 		case ok:
 			v, _ := x.Value(x.Current)
@@ -238,7 +239,7 @@ func addExposedSecrets(out *api.Removal, state *topology.State) {
 }
 
 // describePastRemoval answers for a host that is already off the roster, so that asking twice is harmless.
-func describePastRemoval(state *topology.State, name string) (any, error) {
+func describePastRemoval(state *state.State, name string) (any, error) {
 	r, ok := state.RevocationByHostName(name)
 	if !ok || r.Left && !r.HostWasDeclaredLost() {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
@@ -262,11 +263,11 @@ func (a *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "retire host %s: only its own agent may", name)
 	}
 
-	state, err := a.raft.LinearizableState(r.Context())
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	h, ok := state.Host(name)
+	h, ok := st.Host(name)
 	if !ok {
 		return nil, nil
 	}
@@ -279,7 +280,7 @@ func (a *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 		}
 		return nil, err
 	}
-	if _, err := commit(r, a.raft, topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
+	if _, err := commit(r, a.raft, state.Command{RemoveHost: &state.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
 		return nil, err
 	}
 	a.reports.Forget(name) // no need to emit HostLeft here: the leader's loop does that

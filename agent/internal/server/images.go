@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -39,16 +39,16 @@ func (a *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 const reportWait = 2500 * time.Millisecond
 
 // awaitReportsAndReadState returns the state and the observations, once all live hosts have reported or reportWait has passed.
-func awaitReportsAndReadState(ctx context.Context, raft *mesh.LocalRaftServer, leader Leader) (*topology.State, topology.Observations, error) {
+func awaitReportsAndReadState(ctx context.Context, raft *mesh.LocalRaftServer, leader Leader) (*state.State, state.Observations, error) {
 	for begun := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
-		state, err := raft.LinearizableState(ctx)
+		st, err := raft.LinearizableState(ctx)
 		if err != nil {
-			return nil, topology.Observations{}, err
+			return nil, state.Observations{}, err
 		}
-		obs := leader.Observations(state)
-		silent := slices.ContainsFunc(slices.Collect(maps.Values(obs.Hosts)), func(h topology.HostObs) bool { return h.Alive && !h.Reported })
+		obs := leader.Observations(st)
+		silent := slices.ContainsFunc(slices.Collect(maps.Values(obs.Hosts)), func(h state.HostObs) bool { return h.Alive && !h.Reported })
 		if !silent && len(obs.Hosts) > 0 || time.Since(begun) >= reportWait || ctx.Err() != nil {
-			return state, obs, nil
+			return st, obs, nil
 		}
 	}
 }
@@ -67,24 +67,24 @@ func (a *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return req, a.commitImageName(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
+	return req, a.commitImageName(r, "push", state.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
 }
 
 func (a *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
 	req := api.ImageName{Name: r.PathValue("name")}
-	return req, a.commitImageName(r, "remove", topology.NamedImage{Name: req.Name})
+	return req, a.commitImageName(r, "remove", state.NamedImage{Name: req.Name})
 }
 
 // commitImageName commits a change of an image's name, with the caller as the name's owner.
-func (a *imagesAPI) commitImageName(r *http.Request, verb string, n topology.NamedImage) error {
-	state, err := a.raft.LinearizableState(r.Context())
+func (a *imagesAPI) commitImageName(r *http.Request, verb string, n state.NamedImage) error {
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return err
 	}
-	if n.Owner, err = checkImageNameAccess(r, state, verb, n.Name); err != nil {
+	if n.Owner, err = checkImageNameAccess(r, st, verb, n.Name); err != nil {
 		return err
 	}
-	_, err = commit(r, a.raft, topology.Command{NameImage: &n})
+	_, err = commit(r, a.raft, state.Command{NameImage: &n})
 	return err
 }
 

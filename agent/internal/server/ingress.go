@@ -6,13 +6,13 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // deleteIngress resets the ingress to its defaults.
 func (aa *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
-	res, err := commit(r, aa.raft, topology.Command{DeleteIngress: &topology.DeleteIngress{}})
+	res, err := commit(r, aa.raft, state.Command{DeleteIngress: &state.DeleteIngress{}})
 	if err != nil {
 		return nil, err
 	}
@@ -22,19 +22,19 @@ func (aa *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
 
 // authorizeRoutes checks the new ingress routes of an app, for an operator who is limited to some apps. It refuses a route that
 // would take requests from another app, or that would serve a certificate stored in a secret.
-func authorizeRoutes(op api.Operator, state *topology.State, app intent.App) error {
+func authorizeRoutes(op api.Operator, st *state.State, app intent.App) error {
 	for _, r := range app.Routes {
-		named := topology.RoutesNamed(state, r.Name)
-		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.App == app.Name && o.Path == r.Path && o.TLS == r.TLS }) {
+		named := state.RoutesNamed(st, r.Name)
+		if slices.ContainsFunc(named, func(o state.AppRoute) bool { return o.App == app.Name && o.Path == r.Path && o.TLS == r.TLS }) {
 			continue
 		}
-		if r.Secret() != "" && !slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.TLS == r.TLS }) {
+		if r.Secret() != "" && !slices.ContainsFunc(named, func(o state.AppRoute) bool { return o.TLS == r.TLS }) {
 			return deniedError(op, "give route "+r.String()+" the secret "+r.Secret())
 		}
 		if _, zone, ok := strings.Cut(r.Name, "."); ok && len(named) == 0 {
-			named = topology.RoutesNamed(state, "*."+zone)
+			named = state.RoutesNamed(st, "*."+zone)
 		}
-		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return !op.Covers(o.App) }) {
+		if slices.ContainsFunc(named, func(o state.AppRoute) bool { return !op.Covers(o.App) }) {
 			return deniedError(op, "give app "+app.Name+" the route "+r.String()+", whose name another app serves")
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -14,7 +14,7 @@ func TestAppScopedOperatorCannotTakeOverOtherRoutes(t *testing.T) {
 	}
 	plain := func(name, path string) intent.Route { return intent.Route{Name: name, Path: path, TLS: intent.TLSOff} }
 	apps := []intent.App{app("bank", plain("example.com", "/"), plain("*.bank.example", "/")), app("web", plain("example.com", "/blog"))}
-	state, res := topology.New().Apply(1, topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: apps}}})
+	state, res := state.New().Apply(1, state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: apps}}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
@@ -30,28 +30,28 @@ func (a *keysAPI) getKeyStatus(r *http.Request, _ []byte) (any, error) {
 
 // postRotate begins a rotation. The leader's loop takes it through its phases.
 func (a *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
-	state, err := a.raft.LinearizableState(r.Context())
+	st, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	if err := keys.CheckHostsSupportRotation(keys.Status(state, a.pool.Members(), a.reports, time.Now())); err != nil {
+	if err := keys.CheckHostsSupportRotation(keys.Status(st, a.pool.Members(), a.reports, time.Now())); err != nil {
 		return nil, err
 	}
-	key := make([]byte, topology.GossipKeyBytes)
+	key := make([]byte, state.GossipKeyBytes)
 	rand.Read(key) //nolint:errcheck // never fails
-	if _, err := commit(r, a.raft, topology.Command{RotateGossip: &topology.RotateGossipKey{Key: key}}); err != nil {
+	if _, err := commit(r, a.raft, state.Command{RotateGossip: &state.RotateGossipKey{Key: key}}); err != nil {
 		return nil, err
 	}
 	// The rotation has begun, so the request must not fail now: the client would retry and start a second one. Hence read
 	// the local state, which cannot fail.
 	if node := a.raft.Node(); node != nil {
-		state = node.State()
+		st = node.State()
 	}
-	return keys.Status(state, a.pool.Members(), a.reports, time.Now()), nil
+	return keys.Status(st, a.pool.Members(), a.reports, time.Now()), nil
 }
 
 // signHostCertificate signs the certificate of a joining host. The certificate is short-lived if the host's release can renew it.
-func (ma *meshAPI) signHostCertificate(state *topology.State, req trust.JoinRequest, worker bool) ([]byte, error) {
+func (ma *meshAPI) signHostCertificate(state *state.State, req trust.JoinRequest, worker bool) ([]byte, error) {
 	life := trust.LongLife
 	if req.Renews {
 		life = keys.CertificateLifetime(state, ma.certLife)

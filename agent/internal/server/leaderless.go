@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -30,7 +31,7 @@ type leaderlessAPI struct {
 }
 
 // staleHandler answers a read from a state that may be out of date. The state is empty on a host without a Raft server.
-type staleHandler func(r *http.Request, state *topology.State) (any, error)
+type staleHandler func(r *http.Request, state *state.State) (any, error)
 
 // atLeaderOrStale returns a handler that serves a read at the leader. If there is no leader and the caller allows stale
 // data, the given staleHandler answers instead.
@@ -109,7 +110,7 @@ func (a *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request
 }
 
 // statuses asks all hosts for the status of their copies of app, or of all apps if app is empty.
-func (a *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
+func (a *leaderlessAPI) statuses(ctx context.Context, state *state.State, app string) []topology.AppStatus {
 	answers, _ := askHosts[[]topology.AppStatus](ctx, a.pool, a.connections, "/v1/local/status", url.Values{"app": {app}})
 	for _, m := range a.pool.Members() {
 		if answer, ok := answers[m.Name]; ok && mesh.IsWorker(m) {
@@ -119,7 +120,7 @@ func (a *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app
 	return leaderlessAppStatuses(state, answers, time.Now())
 }
 
-func (a *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getStatus(r *http.Request, state *state.State) (any, error) {
 	app := r.URL.Query().Get("app")
 	if app == "" {
 		return visibleStatus(r, a.statuses(r.Context(), state, "")), nil
@@ -135,7 +136,7 @@ func (a *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, 
 	return nil, api.Errorf(api.CodeNotFound, "find app %q: no host that %s reaches knows it", app, a.self.Name)
 }
 
-func (a *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getHosts(r *http.Request, state *state.State) (any, error) {
 	hosts := leaderlessHostList(state, a.pool.Members(), a.router.Servers())
 	running := map[string]int{}
 	if state.MeshID() == "" {
@@ -156,7 +157,7 @@ func (a *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 	return visibleHosts(r, hosts), nil
 }
 
-func (a *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
+func (a *leaderlessAPI) getPeers(*http.Request, *state.State) (any, error) {
 	peers := a.router.Servers()
 	for i := range peers {
 		peers[i].Stale = true
@@ -164,7 +165,7 @@ func (a *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
 	return peers, nil
 }
 
-func (a *leaderlessAPI) getMesh(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getMesh(r *http.Request, state *state.State) (any, error) {
 	m := api.Mesh{ID: a.self.MeshID(), Name: a.self.MeshName(), Voters: []string{}}
 	if state.MeshID() != "" {
 		m = meshSettingsOf(state)
@@ -174,7 +175,7 @@ func (a *leaderlessAPI) getMesh(r *http.Request, state *topology.State) (any, er
 	return m, nil
 }
 
-func (a *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getIntents(r *http.Request, state *state.State) (any, error) {
 	if state.MeshID() == "" {
 		return nil, a.noStateError("read declarations")
 	}
@@ -183,15 +184,15 @@ func (a *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any,
 
 // getSnapshot returns a snapshot of this host's state, without a leader. The observations in it say only which hosts
 // are alive.
-func (a *leaderlessAPI) getSnapshot(_ *http.Request, state *topology.State) (any, error) {
-	if state.MeshID() == "" {
+func (a *leaderlessAPI) getSnapshot(_ *http.Request, st *state.State) (any, error) {
+	if st.MeshID() == "" {
 		return nil, a.noStateError("save snapshot")
 	}
-	seen, members := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: time.Now()}, mesh.ByName(a.pool.Members())
-	for h := range state.EachHost() {
-		seen.Hosts[h.Name] = topology.HostObs{Alive: mesh.MemberOf(members, *h).Status == gossip.StatusAlive}
+	seen, members := state.Observations{Hosts: map[string]state.HostObs{}, Now: time.Now()}, mesh.ByName(a.pool.Members())
+	for h := range st.EachHost() {
+		seen.Hosts[h.Name] = state.HostObs{Alive: mesh.MemberOf(members, *h).Status == gossip.StatusAlive}
 	}
-	b := topology.Backup{State: state.WithoutSecrets(), Seen: seen, Voters: votersOf(a.router.Servers()), Saved: time.Now(), By: a.host.Version().Version}
+	b := state.Backup{State: st.WithoutSecrets(), Seen: seen, Voters: votersOf(a.router.Servers()), Saved: time.Now(), By: a.host.Version().Version}
 	var file bytes.Buffer
 	err := b.Write(&file)
 	return api.Snapshot{Data: file.Bytes()}, err

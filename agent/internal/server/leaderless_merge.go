@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -18,14 +19,14 @@ import (
 // leaderlessAppStatuses builds the status of apps while there is no leader. It merges the last known state, which may be
 // stale or empty, with what each reachable host says about its own copies. It omits the scheduler's explanations, such as
 // why a copy cannot be placed, because only a leader has the data for them.
-func leaderlessAppStatuses(state *topology.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
-	obs := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: now}
+func leaderlessAppStatuses(current *state.State, answers map[string][]topology.AppStatus, now time.Time) []topology.AppStatus {
+	obs := state.Observations{Hosts: map[string]state.HostObs{}, Now: now}
 	for host := range answers {
-		obs.Hosts[host] = topology.HostObs{Alive: true, Reported: true}
+		obs.Hosts[host] = state.HostObs{Alive: true, Reported: true}
 	}
 
 	apps := map[string]*topology.AppStatus{}
-	for _, st := range planner.Status(state, obs) {
+	for _, st := range planner.Status(current, obs) {
 		st.Data, st.OneHost = nil, "" // both depend on reports to a leader
 		if g := st.Group; g != nil {
 			st.Group = &topology.GroupStatus{Apps: g.Apps, Host: g.Host}
@@ -56,7 +57,7 @@ func leaderlessAppStatuses(state *topology.State, answers map[string][]topology.
 
 	out := make([]topology.AppStatus, 0, len(apps))
 	for _, name := range slices.Sorted(maps.Keys(apps)) {
-		_, declared := state.App(name)
+		_, declared := current.App(name)
 		out = append(out, summarizeLeaderlessStatus(*apps[name], declared))
 	}
 	return out
@@ -109,7 +110,7 @@ func summarizeLeaderlessStatus(st topology.AppStatus, declared bool) topology.Ap
 
 // leaderlessHostList builds the list of hosts while there is no leader. It has the hosts in the last known state, and any other
 // gossip members that the state does not show as removed.
-func leaderlessHostList(state *topology.State, members []gossip.Member, servers []api.Peer) []api.Host {
+func leaderlessHostList(state *state.State, members []gossip.Member, servers []api.Peer) []api.Host {
 	lines := map[string]api.Host{}
 	add := func(name string, m gossip.Member, drain topology.Drain) {
 		lines[name] = api.Host{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -30,36 +31,36 @@ type liveProgramsAPI struct {
 // mayAccessLiveProgram reports whether the caller may access the live program that manages a group of apps. The caller
 // needs rights to all of those apps. The caller also needs at least the rights that the program runs with, because its
 // recorded input would otherwise leak data.
-func mayAccessLiveProgram(r *http.Request, state *topology.State, appSet string) bool {
+func mayAccessLiveProgram(r *http.Request, st *state.State, appSet string) bool {
 	rights := rightsOf(r)
 	if !rights.Scoped() {
 		return true
 	}
-	p, ok := state.Program(appSet)
+	p, ok := st.Program(appSet)
 	beyond := func(key string) bool { return !rights.Covers(key) }
 	setAllowed := rights.Set == "" || rights.Set == appSet
-	return setAllowed && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.DeclarationsInSet(appSet)), beyond)
+	return setAllowed && (!ok || tokenRights(r, st).Includes(p.Rights)) && !slices.ContainsFunc(state.KeysOf(st.DeclarationsInSet(appSet)), beyond)
 }
 
 // programFromURL returns the live program that the URL names. It fails if the caller may not access it.
-func (l *liveProgramsAPI) programFromURL(r *http.Request, verb string) (*topology.State, topology.Program, error) {
+func (l *liveProgramsAPI) programFromURL(r *http.Request, verb string) (*state.State, state.Program, error) {
 	set := r.PathValue("set")
-	state, err := l.raft.LinearizableState(r.Context())
+	st, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
-		return nil, topology.Program{}, err
+		return nil, state.Program{}, err
 	}
-	p, ok := state.Program(set)
+	p, ok := st.Program(set)
 	switch {
 	case !ok:
-		err = mesh.Rejection(topology.UnknownProgram(verb, set))
-	case !mayAccessLiveProgram(r, state, set):
+		err = mesh.Rejection(state.UnknownProgram(verb, set))
+	case !mayAccessLiveProgram(r, st, set):
 		err = outOfScopeError(r, verb+" live program "+set)
 	}
-	return state, p, err
+	return st, p, err
 }
 
 // listPrograms returns the status of the programs that the caller may see.
-func (l *liveProgramsAPI) listPrograms(r *http.Request, state *topology.State) []api.LiveStatus {
+func (l *liveProgramsAPI) listPrograms(r *http.Request, state *state.State) []api.LiveStatus {
 	list := []api.LiveStatus{}
 	for _, p := range state.Programs() {
 		if mayAccessLiveProgram(r, state, p.Set) {
@@ -69,7 +70,7 @@ func (l *liveProgramsAPI) listPrograms(r *http.Request, state *topology.State) [
 	return list
 }
 
-func (l *liveProgramsAPI) programStatus(state *topology.State, p topology.Program) api.LiveStatus {
+func (l *liveProgramsAPI) programStatus(state *state.State, p state.Program) api.LiveStatus {
 	progress := l.runner.Progress(p)
 	st := api.LiveStatus{
 		Set: p.Set, Paused: p.Paused, By: p.By, Applied: p.Applied, Architectures: p.Architectures(), Limits: p.Limits, Versions: map[string]string{},
@@ -96,7 +97,7 @@ func (l *liveProgramsAPI) programStatus(state *topology.State, p topology.Progra
 }
 
 // liveStatusOfApp returns the part of an app's status that concerns its live program, or nil if the app has none.
-func (l *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
+func (l *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *state.State, app string) *topology.AppLive {
 	set, _ := state.SetOf(app)
 	p, ok := state.Program(set)
 	if !ok {
@@ -148,34 +149,34 @@ func (l *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error)
 		return nil, api.Errorf(api.CodeInvalid, "apply live program %s: %v", clip.Text(set), err)
 	}
 
-	state, err := l.raft.LinearizableState(r.Context())
+	st, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	if !mayAccessLiveProgram(r, state, set) || slices.ContainsFunc(req.Adopt, func(key string) bool { return !rightsOf(r).Covers(key) }) {
+	if !mayAccessLiveProgram(r, st, set) || slices.ContainsFunc(req.Adopt, func(key string) bool { return !rightsOf(r).Covers(key) }) {
 		return nil, outOfScopeError(r, "apply live program "+clip.Text(set))
 	}
 
-	spec := topology.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
+	spec := state.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
 	if op, ok := operatorOf(r); ok {
-		if op.Confined && !ownsProject(op, state, set) {
+		if op.Confined && !ownsProject(op, st, set) {
 			return nil, deniedError(op, "apply live program "+clip.Text(set))
 		}
-		spec.Token, spec.Rights = op.ID, tokenRights(r, state)
+		spec.Token, spec.Rights = op.ID, tokenRights(r, st)
 	}
 
-	res, err := commit(r, l.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
+	res, err := commit(r, l.raft, state.Command{PutProgram: &state.PutProgram{Spec: spec, Adopt: req.Adopt}})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
 // operationHandler returns the handler for one operation on a live program: pause, resume or delete.
-func (l *liveProgramsAPI) operationHandler(op topology.LiveProgramOp) handler {
+func (l *liveProgramsAPI) operationHandler(op state.LiveProgramOp) handler {
 	return func(r *http.Request, _ []byte) (any, error) {
 		_, p, err := l.programFromURL(r, string(op))
 		if err != nil {
 			return nil, err
 		}
-		res, err := commit(r, l.raft, topology.Command{SetProgram: &topology.SetProgram{Set: p.Set, Op: op}})
+		res, err := commit(r, l.raft, state.Command{SetProgram: &state.SetProgram{Set: p.Set, Op: op}})
 		return api.ApplyResponse{Revision: res.Revision}, err
 	}
 }
@@ -199,7 +200,7 @@ func (l *liveProgramsAPI) postApprovePendingChange(r *http.Request, body []byte)
 
 // recordedRunFromURL returns the recorded input and output of one run of a live program. The URL selects the run:
 // "last", or the Raft index of the change that the run made.
-func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Program, record decide.ProgramRun, err error) {
+func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p state.Program, record decide.ProgramRun, err error) {
 	if _, p, err = l.programFromURL(r, "show"); err != nil {
 		return p, record, err
 	}
@@ -212,7 +213,7 @@ func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Progra
 			"find the last run of live program %s: it has had no good run at this leader (ganglion live show %[1]s)", p.Set)
 	}
 
-	i := slices.IndexFunc(p.Decisions, func(d topology.LiveDecision) bool { return strconv.FormatUint(d.Index, 10) == which })
+	i := slices.IndexFunc(p.Decisions, func(d state.LiveDecision) bool { return strconv.FormatUint(d.Index, 10) == which })
 	if i < 0 {
 		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are",
 			clip.Text(which), p.Set)
@@ -263,38 +264,38 @@ func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := l.view.observedState(r.Context())
+	st, obs, err := l.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	hosts := api.ApplyRequest{Lose: req.Lose, Drain: req.Drain}
-	if err := cmp.Or(checkDeclarationAccess(r, state, hosts, intent.Intents{}), checkHostsExist(state, slices.Concat(req.Lose, req.Drain))); err != nil {
+	if err := cmp.Or(checkDeclarationAccess(r, st, hosts, intent.Intents{}), checkHostsExist(st, slices.Concat(req.Lose, req.Drain))); err != nil {
 		return nil, err
 	}
 
-	scenario := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: l.view.voterNames()}
-	end := planner.SimulationResult{State: state, Obs: obs}
+	scenario := state.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: l.view.voterNames()}
+	end := planner.SimulationResult{State: st, Obs: obs}
 	if scenario.PutLast {
-		end = planner.SimulateChanges(state, obs, scenario)
+		end = planner.SimulateChanges(st, obs, scenario)
 	}
 
 	out := api.LivePlan{Architectures: hostArchitectures(obs)}
 	switch {
 	case end.NoLeader:
-		end.State, end.Obs = state, obs
+		end.State, end.Obs = st, obs
 		out.Holds = []topology.Hold{{Kind: topology.HoldGate, Why: "it runs only on a leader"}}
 	case req.Intents != nil && end.Err == nil:
-		if scenario.Put, out.Holds, err = l.previewProgramOutput(r, state, end.Obs, req); err != nil {
+		if scenario.Put, out.Holds, err = l.previewProgramOutput(r, st, end.Obs, req); err != nil {
 			return nil, err
 		}
-		end = planner.SimulateChanges(state, obs, scenario)
-		end.Warnings = append(end.Warnings, planner.LeftoverDataWarnings(state, obs, scenario.Put.Intents)...)
+		end = planner.SimulateChanges(st, obs, scenario)
+		end.Warnings = append(end.Warnings, planner.LeftoverDataWarnings(st, obs, scenario.Put.Intents)...)
 	}
 	if end.Err != nil {
 		return nil, mesh.Rejection(end.Err)
 	}
 
-	end.Data = l.view.dataOfRemovedApps(state, end.Changes)
+	end.Data = l.view.dataOfRemovedApps(st, end.Changes)
 	out.Preview, out.View = visiblePreview(r, end.Preview), l.runner.View(end.State, end.Obs, rightsOf(r))
 	return out, nil
 }
@@ -302,32 +303,32 @@ func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 // previewProgramOutput computes the declarations that a live program's output would eventually lead to, ignoring waits such as a
 // scale-down delay. It also returns the reasons why any part of the output would be blocked.
 func (l *liveProgramsAPI) previewProgramOutput(
-	r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest,
-) (*topology.PutIntents, []topology.Hold, error) {
+	r *http.Request, st *state.State, obs state.Observations, req api.LivePlanRequest,
+) (*state.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
-	if !mayAccessLiveProgram(r, state, req.Set) {
+	if !mayAccessLiveProgram(r, st, req.Set) {
 		return nil, nil, outOfScopeError(r, "plan live program "+req.Set)
 	}
 	intents, err := api.CheckIntents(*req.Intents)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkDeclarationAccess(r, state, api.ApplyRequest{Set: req.Set}, intents); err != nil {
+	if err := checkDeclarationAccess(r, st, api.ApplyRequest{Set: req.Set}, intents); err != nil {
 		return nil, nil, err
 	}
 
 	v := new(decide.ChangeLimiter).FilterChanges(decide.ChangeRequest{
-		State: state, Obs: obs, Program: topology.Program{ProgramSpec: topology.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
-		Intents: intents, Partial: req.Partial, HasData: l.runner.HasData(state), Rehearsal: true,
+		State: st, Obs: obs, Program: state.Program{ProgramSpec: state.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
+		Intents: intents, Partial: req.Partial, HasData: l.runner.HasData(st), Rehearsal: true,
 	}, time.Now())
 	far, err := api.Far(v.Target)
-	return &topology.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err
+	return &state.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err
 }
 
 // hostArchitectures returns the CPU architectures of this host and of the hosts that have reported theirs.
-func hostArchitectures(obs topology.Observations) []string {
+func hostArchitectures(obs state.Observations) []string {
 	all := map[string]bool{runtime.GOARCH: true}
 	for _, h := range obs.Hosts {
 		all[h.ImageArch] = true

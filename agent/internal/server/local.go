@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -100,7 +101,7 @@ func (l *localAPI) getLocalStatus(r *http.Request, _ []byte) (any, error) {
 
 // localStatus returns this host's own view of the copies of app, or of all if app is empty.
 func (l *localAPI) localStatus(app string) []topology.AppStatus {
-	specs := map[string]topology.Assignment{}
+	specs := map[string]state.Assignment{}
 	for _, a := range l.assignments.Current().Assignments {
 		specs[a.Placement.App] = a
 	}

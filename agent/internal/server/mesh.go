@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
@@ -43,8 +44,8 @@ func (ma *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	return ma.describe(r, state), nil
 }
 
-func (ma *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
-	m := meshSettingsOf(state)
+func (ma *meshAPI) describe(r *http.Request, current *state.State) api.Mesh {
+	m := meshSettingsOf(current)
 	for _, p := range ma.view.raftServers() {
 		if p.Leader {
 			m.Leader = p.Name
@@ -55,7 +56,7 @@ func (ma *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 	}
 
 	m.Frozen = visibleFreeze(r, frozenView(ma.freeze.FreezeState()))
-	for _, st := range ma.live.listPrograms(r, state) {
+	for _, st := range ma.live.listPrograms(r, current) {
 		st.Reads, st.Decisions = nil, nil
 		m.Live = append(m.Live, st)
 	}
@@ -63,24 +64,24 @@ func (ma *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 		m.Held, m.GateShut, m.Balance = whyFailoverBlocked(*d), d.GateShut, d.Balance
 	}
 
-	if m.Addresses = ma.leader.Addresses(state); rightsOf(r).Scoped() {
+	if m.Addresses = ma.leader.Addresses(current); rightsOf(r).Scoped() {
 		m.Balance = "" // hide the text, which may name a copy of another operator's app
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
-		m.BackupChores, m.Notifies = ma.backups.MaintenanceStatus(), notifyStatuses(state)
-		m.ExpiringTokens, m.UnsavedSecrets = expiringTokens(state.Tokens(), time.Now()), topology.SecretsMissingFromBackups(state)
+		m.BackupChores, m.Notifies = ma.backups.MaintenanceStatus(), notifyStatuses(current)
+		m.ExpiringTokens, m.UnsavedSecrets = expiringTokens(current.Tokens(), time.Now()), state.SecretsMissingFromBackups(current)
 	}
 	return m
 }
 
 // meshSettingsOf returns the identity and the settings of a mesh.
-func meshSettingsOf(state *topology.State) api.Mesh {
-	network := state.Network()
+func meshSettingsOf(st *state.State) api.Mesh {
+	network := st.Network()
 	return api.Mesh{
-		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
-		Rebalance: state.RebalanceSetting().String(), ReflexStage: state.RuleRolloutPolicy().String(), ServiceRange: state.Services().Range().String(),
-		ImageRoot: topology.ImagesOf(state).RunAsRootSetting(), Signing: meshSigning(state.SigningPolicy()), Boundaries: topology.TrustBoundariesOf(state),
-		SelfCordon: state.SelfCordon().String(), CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
+		ID: st.MeshID(), Name: st.MeshName(), Revision: st.Revision(), Voters: []string{},
+		Rebalance: st.RebalanceSetting().String(), ReflexStage: st.RuleRolloutPolicy().String(), ServiceRange: st.Services().Range().String(),
+		ImageRoot: state.ImagesOf(st).RunAsRootSetting(), Signing: meshSigning(st.SigningPolicy()), Boundaries: state.TrustBoundariesOf(st),
+		SelfCordon: st.SelfCordon().String(), CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
 	}
 }
 
@@ -117,11 +118,11 @@ func (ma *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	if req.Workers == topology.BoundaryOptIn {
-		state, err := ma.raft.LinearizableState(r.Context())
+		st, err := ma.raft.LinearizableState(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		if why := topology.CheckCanRestrictWorkers(state); why != nil {
+		if why := state.CheckCanRestrictWorkers(st); why != nil {
 			return nil, mesh.Rejection(why)
 		}
 	}
@@ -142,53 +143,53 @@ func (ma *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 }
 
 // meshSettingsCommands returns the commands that change the settings, and the new settings.
-func meshSettingsCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSettings, err error) {
+func meshSettingsCommands(req api.MeshSettings) (cmds []state.Command, set api.MeshSettings, err error) {
 	if req.Rebalance != "" {
-		v, err := topology.ParseRebalance(req.Rebalance)
+		v, err := state.ParseRebalance(req.Rebalance)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.Rebalance = append(cmds, topology.Command{Rebalance: &topology.SetRebalance{Rebalance: v}}), v.String()
+		cmds, set.Rebalance = append(cmds, state.Command{Rebalance: &state.SetRebalance{Rebalance: v}}), v.String()
 	}
 	if req.ReflexStage != "" {
-		v, err := topology.ParseRuleRolloutPolicy(req.ReflexStage)
+		v, err := state.ParseRuleRolloutPolicy(req.ReflexStage)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.ReflexStage = append(cmds, topology.Command{ReflexStage: &topology.SetRuleRolloutPolicy{ReflexStage: v}}), v.String()
+		cmds, set.ReflexStage = append(cmds, state.Command{ReflexStage: &state.SetRuleRolloutPolicy{ReflexStage: v}}), v.String()
 	}
 	if req.ServiceRange != "" {
-		v, err := topology.ParseServiceRange(req.ServiceRange)
+		v, err := state.ParseServiceRange(req.ServiceRange)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.ServiceRange = append(cmds, topology.Command{ServiceRange: &topology.SetServiceRange{Range: v.String()}}), v.String()
+		cmds, set.ServiceRange = append(cmds, state.Command{ServiceRange: &state.SetServiceRange{Range: v.String()}}), v.String()
 	}
 	if req.ImageRoot != "" {
-		v, err := topology.ParseImageRoot(req.ImageRoot)
+		v, err := state.ParseImageRoot(req.ImageRoot)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.ImageRoot = append(cmds, topology.Command{ImageRoot: &v}), req.ImageRoot
+		cmds, set.ImageRoot = append(cmds, state.Command{ImageRoot: &v}), req.ImageRoot
 	}
 	if req.SelfCordon != "" {
-		v, err := topology.ParseSelfCordon(req.SelfCordon)
+		v, err := state.ParseSelfCordon(req.SelfCordon)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.SelfCordon = append(cmds, topology.Command{SelfCordon: &v}), req.SelfCordon
+		cmds, set.SelfCordon = append(cmds, state.Command{SelfCordon: &v}), req.SelfCordon
 	}
 	if b := req.Boundaries; b != (topology.Boundaries{}) {
-		if err := topology.ValidateTrustBoundaries(b); err != nil {
+		if err := state.ValidateTrustBoundaries(b); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.Boundaries = append(cmds, topology.Command{Boundaries: &b}), b
+		cmds, set.Boundaries = append(cmds, state.Command{Boundaries: &b}), b
 	}
-	if n := req.Network(); n != (topology.NetworkSettings{}) {
+	if n := req.Network(); n != (state.NetworkSettings{}) {
 		if err := n.Check(); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds = append(cmds, topology.Command{SetNetwork: &topology.SetNetwork{Settings: n}})
+		cmds = append(cmds, state.Command{SetNetwork: &state.SetNetwork{Settings: n}})
 		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
 	}
 	if len(cmds) == 0 {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -46,31 +46,31 @@ func (ma *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 }
 
 // enrol makes the bearer of a valid join token a host of the mesh.
-func (ma *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.PutToken, req trust.JoinRequest) (any, error) {
-	if err := ma.checkNameFree(state, req); err != nil {
+func (ma *meshAPI) enrol(r *http.Request, st *state.State, stored state.PutToken, req trust.JoinRequest) (any, error) {
+	if err := ma.checkNameFree(st, req); err != nil {
 		return nil, err
 	}
-	tr := state.Trust()
-	cert, err := ma.signHostCertificate(state, req, stored.ForWorkers())
+	tr := st.Trust()
+	cert, err := ma.signHostCertificate(st, req, stored.ForWorkers())
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
 
-	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if state.FeatureLevel() >= topology.AccessLevel { // record which join token was used; older mesh levels cannot store that
+	cmd := state.Command{EnrolHost: &state.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
+	if st.FeatureLevel() >= state.AccessLevel { // record which join token was used; older mesh levels cannot store that
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}
 	if _, err := commit(r, ma.raft, cmd); err != nil {
 		return nil, err
 	}
 	return trust.JoinResponse{
-		MeshID: state.MeshID(), MeshName: state.MeshName(), Role: stored.Role,
+		MeshID: st.MeshID(), MeshName: st.MeshName(), Role: stored.Role,
 		Cert: cert, CA: tr.CACert, GossipKey: tr.GossipKey, Seeds: ma.gossipSeeds(),
 	}, nil
 }
 
 // checkNameFree refuses a joining host whose name another host already has, and suggests a remedy.
-func (ma *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) error {
+func (ma *meshAPI) checkNameFree(state *state.State, req trust.JoinRequest) error {
 	h, ok := state.Host(req.Host)
 	if !ok || h.ID == req.HostID {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
@@ -34,16 +34,16 @@ func (ma *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 	return api.Snapshot{Data: file.Bytes()}, nil
 }
 
-func (ma *meshAPI) snapshot(ctx context.Context) (topology.Backup, error) {
-	state, obs, err := ma.view.observedState(ctx)
+func (ma *meshAPI) snapshot(ctx context.Context) (state.Backup, error) {
+	st, obs, err := ma.view.observedState(ctx)
 	if err != nil {
-		return topology.Backup{}, err
+		return state.Backup{}, err
 	}
-	return topology.Backup{State: state.WithoutSecrets(), Seen: obs, Voters: ma.view.voterNames(), Saved: time.Now(), By: ma.host.Version().Version}, nil
+	return state.Backup{State: st.WithoutSecrets(), Seen: obs, Voters: ma.view.voterNames(), Saved: time.Now(), By: ma.host.Version().Version}, nil
 }
 
 // Snapshot returns the mesh's snapshot with its keys, while this host leads.
-func (s *Server) Snapshot(ctx context.Context) (topology.Backup, error) {
+func (s *Server) Snapshot(ctx context.Context) (state.Backup, error) {
 	b, err := s.mesh.snapshot(ctx)
 	if err != nil {
 		return b, err
@@ -73,22 +73,22 @@ func (ma *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	return api.Keys{Keys: keys}, nil
 }
 
-func (ma *meshAPI) readKeys(ctx context.Context) (topology.Trust, error) {
+func (ma *meshAPI) readKeys(ctx context.Context) (state.Trust, error) {
 	node := ma.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
-		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)",
+		return state.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)",
 			ma.self.MeshName(), ma.self.Name)
 	}
-	state := ma.router.KnownState()
-	keys := state.Trust()
+	st := ma.router.KnownState()
+	keys := st.Trust()
 	if len(keys.CAKey) == 0 {
-		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet",
+		return state.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet",
 			ma.self.MeshName(), ma.self.Name)
 	}
 
-	needed := topology.SecretsOf(state).Keys()
+	needed := state.SecretsOf(st).Keys()
 	if err := ma.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
-		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", ma.self.MeshName(), err)
+		return state.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", ma.self.MeshName(), err)
 	}
 	keys.SecretKeys = ma.secrets.vault.AllKeys()
 	return keys, nil
@@ -104,45 +104,45 @@ func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	state, obs, err := ma.view.observedState(r.Context())
+	st, obs, err := ma.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range req.Restore.BackupTargets {
-		if err := checkMeshBackupAccess(r, state, []intent.BackupTarget{t.Spec}); err != nil {
+		if err := checkMeshBackupAccess(r, st, []intent.BackupTarget{t.Spec}); err != nil {
 			return nil, err
 		}
 	}
 
 	if req.NewMesh {
-		req.Restore = req.Restore.AdaptedToMesh(state)
+		req.Restore = req.Restore.AdaptedToMesh(st)
 	}
-	resp := api.ApplyResponse{Revision: state.Revision(), Versions: map[string]string{}}
-	if req.Restore, resp.LostSecrets, err = ma.secrets.restoreSecrets(r, state, req); err != nil {
+	resp := api.ApplyResponse{Revision: st.Revision(), Versions: map[string]string{}}
+	if req.Restore, resp.LostSecrets, err = ma.secrets.restoreSecrets(r, st, req); err != nil {
 		return nil, err
 	}
-	cmd := topology.Command{Restore: new(req.Restore.WithoutObsoletePlacements(state, obs))}
+	cmd := state.Command{Restore: new(req.Restore.WithoutObsoletePlacements(st, obs))}
 
-	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
-	if err := cmp.Or(checkHostSettingsAccess(r, resp.Changes), checkRepairConsentAccess(r, state, rulesOfSnapshot(req.Restore))); err != nil {
+	resp.Changes = append([]intent.Change{}, state.RestoreChanges(st, req.Restore)...)
+	if err := cmp.Or(checkHostSettingsAccess(r, resp.Changes), checkRepairConsentAccess(r, st, rulesOfSnapshot(req.Restore))); err != nil {
 		return nil, err
 	}
-	resp.Data = ma.view.dataOfRemovedApps(state, resp.Changes)
+	resp.Data = ma.view.dataOfRemovedApps(st, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version
-		present, _ := state.App(a.Spec.Name)
+		present, _ := st.App(a.Spec.Name)
 		resp.Parted = append(resp.Parted, planner.VolumesDetachedBySpec(present, a.Spec)...)
 	}
 
 	if req.Check {
-		if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil {
+		if _, res := st.Apply(st.Revision()+1, cmd); res.Err != nil {
 			return nil, mesh.Rejection(res.Err)
 		}
 		return resp, nil
 	}
 
-	cmd.Restore.Differs = topology.ChangedFieldPaths(resp.Changes)
-	res, err := ma.commitRestore(r, state, *cmd.Restore)
+	cmd.Restore.Differs = state.ChangedFieldPaths(resp.Changes)
+	res, err := ma.commitRestore(r, st, *cmd.Restore)
 	if err != nil {
 		return nil, err
 	}
@@ -155,26 +155,26 @@ func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 const restoreEntryTimeout = 2 * time.Minute
 
 // commitRestore commits a restore in as many log entries as it needs. A failure before the last entry changes nothing.
-func (ma *meshAPI) commitRestore(r *http.Request, state *topology.State, restore topology.Restore) (topology.Result, error) {
-	commands := state.RestoreCommands(restore, rand.Text())
+func (ma *meshAPI) commitRestore(r *http.Request, st *state.State, restore state.Restore) (state.Result, error) {
+	commands := st.RestoreCommands(restore, rand.Text())
 	parts, last := commands[:len(commands)-1], commands[len(commands)-1]
-	if last.RequestID = r.Header.Get(api.HeaderRequest); state.HasAccepted(last.RequestID) {
+	if last.RequestID = r.Header.Get(api.HeaderRequest); st.HasAccepted(last.RequestID) {
 		parts = nil // the last command only fetches the first result
 	}
 
 	for _, part := range parts {
 		_, err := commitWithin(r, ma.raft, part, restoreEntryTimeout)
 		if errors.Is(err, consensus.ErrUnknownOutcome) {
-			return topology.Result{}, api.Errorf(api.CodeNoLeader, "restore: the leader changed or lost its quorum meanwhile; nothing was changed; try again")
+			return state.Result{}, api.Errorf(api.CodeNoLeader, "restore: the leader changed or lost its quorum meanwhile; nothing was changed; try again")
 		} else if err != nil {
-			return topology.Result{}, err
+			return state.Result{}, err
 		}
 	}
 	return commitWithin(r, ma.raft, last, restoreEntryTimeout)
 }
 
 // checkSnapshotIntents refuses a snapshot with intents that this release would not apply.
-func checkSnapshotIntents(c topology.Restore) error {
+func checkSnapshotIntents(c state.Restore) error {
 	var in intent.Intents
 	for _, a := range c.Apps {
 		in.Apps = append(in.Apps, a.Spec)
@@ -189,7 +189,7 @@ func checkSnapshotIntents(c topology.Restore) error {
 }
 
 // rulesOfSnapshot returns the reflexes and senses that a restore would put into force, and the apps for their reflexes.
-func rulesOfSnapshot(restore topology.Restore) (in intent.Intents) {
+func rulesOfSnapshot(restore state.Restore) (in intent.Intents) {
 	for _, a := range restore.Apps {
 		in.Apps = append(in.Apps, a.Spec)
 	}

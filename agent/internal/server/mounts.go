@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -19,15 +19,15 @@ const pathsTimeout = 4 * time.Second
 // checkMounts rejects apps that mount host paths which no host allows. It first asks the hosts to check any paths and
 // devices that are new, and reports whether it had to wait for their answers. The allowed paths are taken from newState,
 // because the same request may change them.
-func (v *leaderView) checkMounts(ctx context.Context, state, newState *topology.State, intents intent.Intents) (waited bool, err error) {
+func (v *leaderView) checkMounts(ctx context.Context, st, newState *state.State, intents intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
 	for _, app := range intents.Apps {
 		if len(app.Mounts)+len(app.Run.Devices) == 0 {
 			continue
 		}
-		if stored, _ := state.App(app.Name); !maps.Equal(stored.Spec.Mounts, app.Mounts) || !slices.Equal(stored.Spec.Run.Devices, app.Run.Devices) {
-			apps, paths = append(apps, app), append(paths, topology.PathsOf(app)...)
+		if stored, _ := st.App(app.Name); !maps.Equal(stored.Spec.Mounts, app.Mounts) || !slices.Equal(stored.Spec.Run.Devices, app.Run.Devices) {
+			apps, paths = append(apps, app), append(paths, state.PathsOf(app)...)
 		}
 	}
 	if len(apps) == 0 {
@@ -39,26 +39,26 @@ func (v *leaderView) checkMounts(ctx context.Context, state, newState *topology.
 	defer cancel()
 	for ; ; waited = true {
 		changed := v.reports.News()
-		if obs := v.leader.Observations(state); !hasUnreportedMountPaths(obs, paths) {
-			return waited, checkMountsAllowed(topology.AssumeSettingsApplied(newState, obs), apps)
+		if obs := v.leader.Observations(st); !hasUnreportedMountPaths(obs, paths) {
+			return waited, checkMountsAllowed(state.AssumeSettingsApplied(newState, obs), apps)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done(): // decide without the hosts that have not answered
-			return true, checkMountsAllowed(topology.AssumeSettingsApplied(newState, v.leader.Observations(state)), apps)
+			return true, checkMountsAllowed(state.AssumeSettingsApplied(newState, v.leader.Observations(st)), apps)
 		}
 	}
 }
 
 // hasUnreportedMountPaths reports whether a live host has yet to report on one of the paths.
-func hasUnreportedMountPaths(obs topology.Observations, paths []string) bool {
+func hasUnreportedMountPaths(obs state.Observations, paths []string) bool {
 	for _, h := range obs.Hosts {
 		if h.Paths == nil || !h.Alive || h.LevelsBehind > 0 {
 			continue
 		}
 		allowed := h.Paths.Allowed.WithDefaults()
 		for _, path := range paths {
-			if _, known := h.Paths.Find(path); !known && (allowed.Allows(path, true) || topology.IsDevice(path)) {
+			if _, known := h.Paths.Find(path); !known && (allowed.Allows(path, true) || state.IsDevice(path)) {
 				return true
 			}
 		}
@@ -68,7 +68,7 @@ func hasUnreportedMountPaths(obs topology.Observations, paths []string) bool {
 
 // checkMountsAllowed returns an error if an app has mounts that no host allows. The error's advice for each host covers all
 // such apps.
-func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
+func checkMountsAllowed(obs state.Observations, apps []intent.App) error {
 	const maxHostsListed = 5 // maximum number of hosts that the error names
 	hosts := slices.Sorted(maps.Keys(obs.Hosts))
 	var refused, causes []string
@@ -103,18 +103,18 @@ func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
 
 // findNewlyMountedPath returns a host path that an app's new spec mounts but its current and last stable specs do not. Such
 // a mount needs authorization, because it could expose the files of other apps.
-func findNewlyMountedPath(stored topology.App, newSpec intent.App) (path string, ok bool) {
+func findNewlyMountedPath(stored state.App, newSpec intent.App) (path string, ok bool) {
 	if len(newSpec.Mounts) == 0 {
 		return "", false
 	}
-	existing := topology.HostPaths{}.WithDefaults()
+	existing := state.HostPaths{}.WithDefaults()
 	for _, m := range slices.AppendSeq(slices.Collect(maps.Values(stored.Spec.Mounts)), maps.Values(stored.Versions[stored.Stable].Mounts)) {
-		existing = append(existing, topology.JoinHostPath(m.Host, m.ReadOnly))
+		existing = append(existing, state.JoinHostPath(m.Host, m.ReadOnly))
 	}
 	for _, m := range newSpec.Mounts {
 		// Require an exact match. A subdirectory of an existing mount is not safe, because the app could have replaced it
 		// with a symbolic link to anywhere.
-		if !slices.Contains(existing, topology.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(existing, topology.JoinHostPath(m.Host, false)) {
+		if !slices.Contains(existing, state.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(existing, state.JoinHostPath(m.Host, false)) {
 			return m.Host, true
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -24,33 +24,33 @@ func (aa *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := aa.view.observedState(r.Context())
+	st, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	app, ok := state.App(r.PathValue("app"))
+	app, ok := st.App(r.PathValue("app"))
 	if !ok {
-		return nil, api.Errorf(api.CodeNotFound, "no app %q in mesh %s (ganglion status)", clip.Text(r.PathValue("app")), state.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "no app %q in mesh %s (ganglion status)", clip.Text(r.PathValue("app")), st.MeshName())
 	}
-	o, why := planner.PlaceOneOff(state, obs, app, n)
+	o, why := planner.PlaceOneOff(st, obs, app, n)
 	if why != "" {
 		return nil, api.Errorf(api.CodeRejected, "%s", why)
 	}
-	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: new(o)})
+	res, err := commit(r, aa.raft, state.Command{BeginOneOff: new(o)})
 	o.ID = res.Revision
 	return o, err
 }
 
 // postEndOneOff records that a one-off command on the calling host has ended.
 func (aa *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
-	var req topology.EndOneOff
+	var req state.EndOneOff
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
 	if _, err := aa.access.requireHost(r, req.Host, "end a one-off"); err != nil {
 		return nil, err
 	}
-	res, err := commit(r, aa.raft, topology.Command{EndOneOff: &req})
+	res, err := commit(r, aa.raft, state.Command{EndOneOff: &req})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -43,7 +44,7 @@ func operatorOf(r *http.Request) (api.Operator, bool) {
 }
 
 // operatorOfToken returns the operator of a token that is valid at now.
-func operatorOfToken(state *topology.State, id string, now time.Time) (api.Operator, error) {
+func operatorOfToken(state *state.State, id string, now time.Time) (api.Operator, error) {
 	t, ok := state.Token(id)
 	switch {
 	case !ok || !t.IsOperatorToken():

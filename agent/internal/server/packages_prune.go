@@ -8,21 +8,21 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // getEarlierVersionPackages lists the packages that only earlier app versions use, which a host may remove to free space.
 func (pa *packagesAPI) getEarlierVersionPackages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := awaitReportsAndReadState(r.Context(), pa.raft, pa.leader)
+	st, obs, err := awaitReportsAndReadState(r.Context(), pa.raft, pa.leader)
 	if err != nil {
 		return nil, err
 	}
-	list := append([]topology.RollbackOnlyPackage{}, topology.RollbackOnlyPackages(state, obs)...)
+	list := append([]state.RollbackOnlyPackage{}, state.RollbackOnlyPackages(st, obs)...)
 	if name, ok := workerOf(r); ok {
-		own := state.AssignmentsOf(name)
-		list = slices.DeleteFunc(list, func(p topology.RollbackOnlyPackage) bool { return !own.NeedsPackage(p.Digest) })
+		own := st.AssignmentsOf(name)
+		list = slices.DeleteFunc(list, func(p state.RollbackOnlyPackage) bool { return !own.NeedsPackage(p.Digest) })
 	}
 	return list, nil
 }
@@ -63,13 +63,13 @@ func (pa *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error)
 }
 
 // checkRollbackPackages refuses a rollback to an earlier version if one of that version's packages is on no host.
-func (pa *packagesAPI) checkRollbackPackages(ctx context.Context, app topology.App, version string) error {
+func (pa *packagesAPI) checkRollbackPackages(ctx context.Context, app state.App, version string) error {
 	run := app.Versions[version].Run
 	if version == app.Version || version == app.Stable {
 		return nil
 	}
 
-	missing := slices.DeleteFunc(topology.DigestsOf(app.Versions[version]), func(d string) bool {
+	missing := slices.DeleteFunc(state.DigestsOf(app.Versions[version]), func(d string) bool {
 		return pa.artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
 	})
 	if len(missing) == 0 {

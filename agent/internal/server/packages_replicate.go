@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -266,12 +266,12 @@ func (pa *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, err := pa.raft.LinearizableState(r.Context())
+	st, err := pa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	for _, app := range state.Apps() {
+	for _, app := range st.Apps() {
 		for _, p := range app.Packages() {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok && ref.Digest == d {
 				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; "+
@@ -279,13 +279,13 @@ func (pa *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 	}
-	for _, n := range topology.ImagesOf(state).Named {
-		if slices.ContainsFunc(n.Packages(), func(p topology.Package) bool { return p.Artifact == string(d) }) {
+	for _, n := range state.ImagesOf(st).Named {
+		if slices.ContainsFunc(n.Packages(), func(p state.Package) bool { return p.Artifact == string(d) }) {
 			return nil, api.Errorf(api.CodeRejected, "remove package %s: it belongs to the image %s; run ganglion image remove %[2]s first", d.Short(), n.Name)
 		}
 	}
-	for _, p := range state.Programs() {
-		if slices.ContainsFunc(p.Packages(), func(p topology.Package) bool { return p.Artifact == string(d) || p.Digest == string(d) }) {
+	for _, p := range st.Programs() {
+		if slices.ContainsFunc(p.Packages(), func(p state.Package) bool { return p.Artifact == string(d) || p.Digest == string(d) }) {
 			return nil, api.Errorf(api.CodeRejected, "remove package %s: the live program %s needs it; run ganglion live delete %[2]s first", d.Short(), p.Set)
 		}
 	}

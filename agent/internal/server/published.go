@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -24,7 +24,7 @@ type agentPort struct {
 // CheckPortAndAddressConflicts rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
 // ganglion itself uses on any host; those ports are taken from gossip. The ingress must not be given an IP address that is
 // already in use.
-func CheckPortAndAddressConflicts(state *topology.State, members func() []gossip.Member, intents intent.Intents) error {
+func CheckPortAndAddressConflicts(state *state.State, members func() []gossip.Member, intents intent.Intents) error {
 	var used []agentPort
 	for _, app := range intents.Apps {
 		ports := app.EffectivePorts()
@@ -50,7 +50,7 @@ func CheckPortAndAddressConflicts(state *topology.State, members func() []gossip
 
 // agentPorts lists the ports that ganglion itself uses, without duplicates. Each description names the first host found to
 // use the port.
-func agentPorts(state *topology.State, members []gossip.Member) (list []agentPort) {
+func agentPorts(state *state.State, members []gossip.Member) (list []agentPort) {
 	seen := map[intent.Port]bool{}
 	add := func(what, at, protocol string) {
 		if ap, err := netip.ParseAddrPort(at); err == nil && !ap.Addr().Is4() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -55,8 +56,8 @@ func (ta *trialsAPI) postTrial(r *http.Request, body []byte) (any, error) {
 // checkTrial validates the rules and senses of a trial, and returns them with their defaults. An app of the result has only its
 // name and its rules.
 func checkTrial(req api.TrialRequest) (intent.Intents, error) {
-	if len(req.Rules) > topology.MaxReflexes {
-		return intent.Intents{}, api.Errorf(api.CodeInvalid, "try %d reflexes: at most %d are tried at once; split the file", len(req.Rules), topology.MaxReflexes)
+	if len(req.Rules) > state.MaxReflexes {
+		return intent.Intents{}, api.Errorf(api.CodeInvalid, "try %d reflexes: at most %d are tried at once; split the file", len(req.Rules), state.MaxReflexes)
 	}
 	checked, err := api.CheckIntents(intent.Intents{Senses: req.Senses})
 	if err != nil {
@@ -75,7 +76,7 @@ func checkTrial(req api.TrialRequest) (intent.Intents, error) {
 		}
 		switch {
 		case err != nil:
-			return checked, api.Errorf(api.CodeInvalid, "try reflex %s: %v", topology.Clip(api.RuleName(rule.Reflex.Name, rule.App)), err)
+			return checked, api.Errorf(api.CodeInvalid, "try reflex %s: %v", state.Clip(api.RuleName(rule.Reflex.Name, rule.App)), err)
 		case rule.App == "":
 			checked.Reflexes = append(checked.Reflexes, one.Reflexes...)
 		default:
@@ -94,7 +95,7 @@ func (ta *trialsAPI) postLocalTrial(r *http.Request, body []byte) (any, error) {
 	return ta.reflexes.Try(r.Context(), req)
 }
 
-func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *topology.State, trial api.TrialRequest, newCommands bool, senseTimeout time.Duration) api.Trial {
+func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *state.State, trial api.TrialRequest, newCommands bool, senseTimeout time.Duration) api.Trial {
 	req := api.HostTrialRequest{TrialRequest: trial, NewCommands: newCommands, SenseTimeoutMS: senseTimeout.Milliseconds()}
 	req.Senses = slices.Clone(req.Senses)
 	for _, stored := range state.Senses() {
@@ -133,7 +134,7 @@ func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *topology.State, t
 
 // planWarnings tries the new and changed rules of a plan, without running new commands. It warns of those that would act at
 // once, and of those that no host lets act.
-func (ta *trialsAPI) planWarnings(ctx context.Context, state *topology.State, intents intent.Intents) (warnings []string) {
+func (ta *trialsAPI) planWarnings(ctx context.Context, state *state.State, intents intent.Intents) (warnings []string) {
 	req := api.TrialOf(intents)
 	req.Rules = slices.DeleteFunc(req.Rules, func(rule api.TrialRule) bool {
 		return rule.Reflex.Mode == intent.ModeObserve || state.HasReflex(rule.App, rule.Reflex)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -66,7 +66,7 @@ func stageWaitReason(d *planner.Decision, rule string) string {
 // deleteReflex removes a reflex that is declared outside of apps.
 func (ra *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commitDelete(r, ra.raft, topology.ReflexKey(name), topology.Command{DeleteReflex: &topology.DeleteReflex{Name: name}})
+	res, err := commitDelete(r, ra.raft, state.ReflexKey(name), state.Command{DeleteReflex: &state.DeleteReflex{Name: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (ra *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 // deleteSenseDeclaration removes a user-defined sense, which is declared in a "sense" block.
 func (ra *reflexesAPI) deleteSenseDeclaration(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commitDelete(r, ra.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
+	res, err := commitDelete(r, ra.raft, state.SenseKey(name), state.Command{DeleteSense: &state.DeleteSense{Name: name}})
 	if err != nil {
 		return nil, err
 	}

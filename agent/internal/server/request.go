@@ -11,7 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -68,7 +68,7 @@ const commitTimeout = 10 * time.Second
 
 // commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader. Within a batch it
 // only adds cmd to the draft.
-func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command) (topology.Result, error) {
+func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd state.Command) (state.Result, error) {
 	if d, ok := r.Context().Value(draftKey{}).(*draft); ok {
 		return d.add(cmd)
 	}
@@ -77,19 +77,19 @@ func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command) (
 }
 
 // commitWithin is like commit, outside of a batch and without the request's idempotency key.
-func commitWithin(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command, timeout time.Duration) (topology.Result, error) {
+func commitWithin(r *http.Request, raft *mesh.LocalRaftServer, cmd state.Command, timeout time.Duration) (state.Result, error) {
 	node := raft.Node()
 	if node == nil {
-		return topology.Result{}, &consensus.NotLeaderError{}
+		return state.Result{}, &consensus.NotLeaderError{}
 	}
 	if why := node.State().CheckGrowth(cmd); why != nil {
-		return topology.Result{}, mesh.Rejection(why)
+		return state.Result{}, mesh.Rejection(why)
 	}
 	if cmd.By == "" {
 		cmd.By = requesterOf(r)
 	}
 	if err := node.RequireFeatureLevel(r.Context(), cmd); err != nil {
-		return topology.Result{}, err
+		return state.Result{}, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()

@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 func TestFloatingIPIsListedOnlyForTheHostThatHoldsIt(t *testing.T) {
 	const addr = "10.77.0.100"
-	held := []topology.HeldAddress{{Address: addr, Host: "h1", Token: 7}}
+	held := []state.HeldAddress{{Address: addr, Host: "h1", Token: 7}}
 	for _, c := range []struct {
 		name, host string
 		wants      []string
@@ -30,14 +30,14 @@ func TestFloatingIPIsListedOnlyForTheHostThatHoldsIt(t *testing.T) {
 }
 
 func TestRefusalOfAReinstalledHostNamesTheRemedy(t *testing.T) {
-	state, _ := topology.New().Apply(1, topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}})
-	state, _ = state.Apply(2, topology.Command{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "old"}})
+	st, _ := state.New().Apply(1, state.Command{Found: &state.InitializeMesh{MeshID: "id", Name: "main"}})
+	st, _ = st.Apply(2, state.Command{EnrolHost: &state.EnrolHost{Name: "h2", ID: "old"}})
 	s, join := &meshAPI{}, trust.JoinRequest{Host: "h2", HostID: "new"}
-	if err := s.checkNameFree(state, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {
+	if err := s.checkNameFree(st, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {
 		t.Errorf("another key: %v", err)
 	}
 	join.HostID = "old"
-	if err := s.checkNameFree(state, join); err != nil {
+	if err := s.checkNameFree(st, join); err != nil {
 		t.Errorf("the same key: %v", err)
 	}
 }

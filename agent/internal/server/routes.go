@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 )
 
@@ -10,9 +10,9 @@ func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *l
 	s.mux.HandleFunc("GET /v1/live", readAny, dispatch.atLeader(live.getPrograms))
 	s.mux.HandleFunc("GET /v1/live/{set}", readAny, dispatch.atLeader(live.getProgram))
 	s.mux.HandleFunc("POST /v1/live/{set}", writeAny, dispatch.atLeader(live.postProgram))
-	s.mux.HandleFunc("DELETE /v1/live/{set}", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramDelete)))
-	s.mux.HandleFunc("POST /v1/live/{set}/pause", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramPause)))
-	s.mux.HandleFunc("POST /v1/live/{set}/resume", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramResume)))
+	s.mux.HandleFunc("DELETE /v1/live/{set}", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramDelete)))
+	s.mux.HandleFunc("POST /v1/live/{set}/pause", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramPause)))
+	s.mux.HandleFunc("POST /v1/live/{set}/resume", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramResume)))
 	s.mux.HandleFunc("POST /v1/live/{set}/approve", writeAny, dispatch.atLeader(live.postApprovePendingChange))
 	s.mux.HandleFunc("GET /v1/live/{set}/runs/{run}", readAny, dispatch.atLeader(live.getRun))
 	s.mux.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", readAny, dispatch.atLeader(live.postReplayRecordedRun))

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -51,7 +52,7 @@ func deniedError(op api.Operator, operation string) error {
 
 // checkDeclarationAccess rejects an apply or a dry run that would affect anything beyond the caller's own apps. It expects
 // the request's declarations in validated form.
-func checkDeclarationAccess(r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents) error {
+func checkDeclarationAccess(r *http.Request, state *state.State, req api.ApplyRequest, intents intent.Intents) error {
 	op := reloadOperatorRights(r, state)
 	switch {
 	case !op.Scoped():
@@ -66,23 +67,23 @@ func checkDeclarationAccess(r *http.Request, state *topology.State, req api.Appl
 }
 
 // AuthorizeDeclarations refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
-func AuthorizeDeclarations(op api.Operator, state *topology.State, intents intent.Intents) error {
+func AuthorizeDeclarations(op api.Operator, state *state.State, intents intent.Intents) error {
 	return authorizeApplyRequest(op, state, api.ApplyRequest{}, intents)
 }
 
 // authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps. Unlike
 // AuthorizeDeclarations, it also considers the project that the request applies to, and the secret values that it carries.
-func authorizeApplyRequest(op api.Operator, state *topology.State, req api.ApplyRequest, intents intent.Intents) error {
-	op = withRightsForNewApps(op, state, intents.Apps)
+func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyRequest, intents intent.Intents) error {
+	op = withRightsForNewApps(op, st, intents.Apps)
 	if !op.Scoped() {
 		return nil
 	}
 
 	// A token that is limited to some apps may change only apps. Other declarations, such as backup targets, are accepted
 	// only if they are identical to the stored ones.
-	same := unchangedNonAppDeclarations(op, state, req.Set, intents)
+	same := unchangedNonAppDeclarations(op, st, req.Set, intents)
 	for kind, name := range intents.Names() {
-		if slices.Contains(same, topology.KeyOf(kind, name)) {
+		if slices.Contains(same, state.KeyOf(kind, name)) {
 			continue
 		}
 		switch kind {
@@ -97,7 +98,7 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 	}
 
 	for _, app := range intents.Apps {
-		stored, exists := state.App(app.Name)
+		stored, exists := st.App(app.Name)
 		switch {
 		case op.Covers(app.Name):
 		case op.Set != "" && !exists:
@@ -107,10 +108,10 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 			return deniedError(op, "declare app "+clip.Text(app.Name))
 		}
 
-		if err := authorizeUnprivilegedApp(op, state, req.Set, app, intents.Apps); err != nil {
+		if err := authorizeUnprivilegedApp(op, st, req.Set, app, intents.Apps); err != nil {
 			return err
 		}
-		if name, ok := findNewlyUsedSecret(stored, app, func(name string) bool { return ownsSecret(op, state, name, req.Secrets) }); ok {
+		if name, ok := findNewlyUsedSecret(stored, app, func(name string) bool { return ownsSecret(op, st, name, req.Secrets) }); ok {
 			return deniedError(op, "give app "+app.Name+" the secret "+name)
 		}
 		if path, ok := findNewlyMountedPath(stored, app); ok {
@@ -128,17 +129,17 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 			}
 		}
 
-		if err := authorizeRoutes(op, state, app); err != nil {
+		if err := authorizeRoutes(op, st, app); err != nil {
 			return err
 		}
-		if err := checkGroupAccess(op, state, app); err != nil {
+		if err := checkGroupAccess(op, st, app); err != nil {
 			return err
 		}
 		if err := authorizeBackup(op, stored, app); err != nil {
 			return err
 		}
 		for _, reflex := range app.Reflexes {
-			if !topology.RuleAffectsOnlyApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
+			if !state.RuleAffectsOnlyApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
 				return deniedError(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
 		}
@@ -148,7 +149,7 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 
 // checkRollbackAccess refuses a rollback that would give the app a new secret or mount, if the caller's token is limited to
 // some apps.
-func checkRollbackAccess(r *http.Request, state *topology.State, stored topology.App, next intent.App) error {
+func checkRollbackAccess(r *http.Request, state *state.State, stored state.App, next intent.App) error {
 	op, _ := operatorOf(r)
 	if name, ok := findNewlyUsedSecret(stored, next, func(name string) bool { return ownsSecret(op, state, name, nil) }); ok && op.Scoped() {
 		return outOfScopeError(r, "give app "+next.Name+" the secret "+name)
@@ -166,11 +167,11 @@ func checkRollbackAccess(r *http.Request, state *topology.State, stored topology
 // A secret that holds a TLS certificate and its key never counts as the operator's own, even if the app has a route for that
 // domain. The mesh can issue certificates for domains that other apps serve, so the operator could use the key to
 // impersonate those apps.
-func findNewlyUsedSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
+func findNewlyUsedSecret(stored state.App, next intent.App, owns func(string) bool) (name string, ok bool) {
 	for name, use := range next.Secrets {
-		name = topology.StoredSecret(name, use)
-		_, declared := topology.PinnedSecretVersion(stored.Spec, name)
-		if _, stable := topology.PinnedSecretVersion(stored.Versions[stored.Stable], name); !declared && !stable && (topology.IsInternalSecret(name) || !owns(name)) {
+		name = state.StoredSecret(name, use)
+		_, declared := state.PinnedSecretVersion(stored.Spec, name)
+		if _, stable := state.PinnedSecretVersion(stored.Versions[stored.Stable], name); !declared && !stable && (state.IsInternalSecret(name) || !owns(name)) {
 			return name, true
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"reflect"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // This file keeps an operator who is limited to some apps from stopping their backups, and from erasing earlier ones.
 
 // authorizeBackup refuses a declaration that weakens the backup of an app, either at once or if its rollout is rolled back.
-func authorizeBackup(op api.Operator, stored topology.App, next intent.App) error {
+func authorizeBackup(op api.Operator, stored state.App, next intent.App) error {
 	if err := authorizeBackupChange(op, stored.Spec, next); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func authorizeBackupChange(op api.Operator, oldSpec, newSpec intent.App) error {
 
 // authorizeAppRemoval keeps a user whose token is limited to some apps from deleting an app that has backups, because that
 // would stop them.
-func authorizeAppRemoval(op api.Operator, state *topology.State, name string) error {
+func authorizeAppRemoval(op api.Operator, state *state.State, name string) error {
 	app, _ := state.App(name)
 	if _, saved := app.Spec.Backup(); saved && op.Scoped() {
 		return deniedError(op, "delete app "+name+", which would end its backup")
@@ -57,13 +57,13 @@ func authorizeAppRemoval(op api.Operator, state *topology.State, name string) er
 }
 
 // authorizePrune refuses a request whose prune would delete an app that has a backup; see authorizeAppRemoval.
-func authorizePrune(op api.Operator, state *topology.State, req api.ApplyRequest, intents intent.Intents) (err error) {
+func authorizePrune(op api.Operator, st *state.State, req api.ApplyRequest, intents intent.Intents) (err error) {
 	if !req.Prune {
 		return nil
 	}
-	for _, change := range topology.Changes(state, topology.PutIntents{Intents: intents, Set: req.Set, Prune: true, Keep: req.Keep}) {
+	for _, change := range state.Changes(st, state.PutIntents{Intents: intents, Set: req.Set, Prune: true, Keep: req.Keep}) {
 		if change.Op == intent.OpRemove && change.Kind == intent.ChangeApp {
-			err = cmp.Or(err, authorizeAppRemoval(op, state, change.Name))
+			err = cmp.Or(err, authorizeAppRemoval(op, st, change.Name))
 		}
 	}
 	return err

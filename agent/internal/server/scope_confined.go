@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -13,28 +14,28 @@ import (
 
 // authorizeUnprivilegedApp enforces the limits of a "confined" token, which may deploy only unprivileged apps. It rejects an app that
 // would gain privileges on a host, or could intercept connections meant for other apps. For other tokens it returns nil.
-func authorizeUnprivilegedApp(op api.Operator, state *topology.State, project string, app intent.App, requestApps []intent.App) error {
+func authorizeUnprivilegedApp(op api.Operator, st *state.State, project string, app intent.App, requestApps []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if err := authorizeUnprivilegedSpec(op, state, app, requestApps); err != nil {
+	if err := authorizeUnprivilegedSpec(op, st, app, requestApps); err != nil {
 		return err
 	}
 
-	stored, _ := state.App(app.Name)
+	stored, _ := st.App(app.Name)
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		p, had := app.Ports[name], stored.Spec.Ports[name]
 		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
-		if p.Publish != "" && p.Published().Port() < topology.FirstUnprivilegedPort && !same {
-			return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+		if p.Publish != "" && p.Published().Port() < state.FirstUnprivilegedPort && !same {
+			return hostPrivilegeDeniedError(op, app, state.PrivilegedSetting{
 				Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route",
 			})
 		}
 	}
 
 	external := slices.ContainsFunc(slices.Collect(maps.Values(app.Networks)), func(n intent.Network) bool { return n.External })
-	if field := fieldThatAddsDNSName(stored.Spec, app); field != "" && (external || !ownsProject(op, state, cmp.Or(project, stored.Set, op.Set))) {
-		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+	if field := fieldThatAddsDNSName(stored.Spec, app); field != "" && (external || !ownsProject(op, st, cmp.Or(project, stored.Set, op.Set))) {
+		return hostPrivilegeDeniedError(op, app, state.PrivilegedSetting{
 			Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own",
 		})
 	}
@@ -43,28 +44,28 @@ func authorizeUnprivilegedApp(op api.Operator, state *topology.State, project st
 
 // authorizeUnprivilegedSpec rejects an app spec that needs privileges on a host, if the operator's token may deploy only
 // unprivileged apps. It also checks the app's dependencies. Both apply and rollback use it.
-func authorizeUnprivilegedSpec(op api.Operator, state *topology.State, app intent.App, requestApps []intent.App) error {
+func authorizeUnprivilegedSpec(op api.Operator, st *state.State, app intent.App, requestApps []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if right, has := topology.FindPrivilegedSetting(state, app, requestApps); has {
+	if right, has := state.FindPrivilegedSetting(st, app, requestApps); has {
 		return hostPrivilegeDeniedError(op, app, right)
 	}
-	if stored, exists := state.App(app.Name); exists && topology.MixesContainerAndNative(stored.Spec, app) {
-		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+	if stored, exists := st.App(app.Name); exists && state.MixesContainerAndNative(stored.Spec, app) {
+		return hostPrivilegeDeniedError(op, app, state.PrivilegedSetting{
 			Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first",
 		})
 	}
-	return authorizeAppDependencies(op, state, app)
+	return authorizeAppDependencies(op, st, app)
 }
 
 // authorizeAppDependencies rejects a new dependency on an app outside the operator's rights, if the mesh has the setting
 // confined_reach=own. Declaring a dependency opens network access to that app, so it would bypass the isolation.
-func authorizeAppDependencies(op api.Operator, state *topology.State, app intent.App) error {
-	if topology.TrustBoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
+func authorizeAppDependencies(op api.Operator, st *state.State, app intent.App) error {
+	if state.TrustBoundariesOf(st).ConfinedReach != topology.BoundaryOwn {
 		return nil
 	}
-	stored, _ := state.App(app.Name)
+	stored, _ := st.App(app.Name)
 	had := slices.Concat(stored.Spec.After, referredApps(stored.Spec), referredApps(stored.Versions[stored.Stable]))
 	for _, other := range slices.Concat(app.After, referredApps(app)) {
 		if !op.Covers(other) && !slices.Contains(had, other) {
@@ -99,7 +100,7 @@ func fieldThatAddsDNSName(oldSpec, newSpec intent.App) string {
 	return ""
 }
 
-func hostPrivilegeDeniedError(op api.Operator, app intent.App, right topology.PrivilegedSetting) error {
+func hostPrivilegeDeniedError(op api.Operator, app intent.App, right state.PrivilegedSetting) error {
 	return api.Errorf(api.CodeDenied, "app.%s.%s: it %s, and the token of operator %s is confined; %s",
 		app.Name, clip.Text(right.Field), right.Does, op.Name, cmp.Or(right.Way, "remove it, or apply the app with more rights"))
 }

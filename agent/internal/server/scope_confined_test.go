@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -17,30 +18,30 @@ import (
 
 func latestWorld(t *testing.T) *statetest.World {
 	w := statetest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	return w
 }
 
 // asOperator stores a token that can write, and returns a request of its holder.
 func asOperator(w *statetest.World, id string, has topology.Rights) *http.Request {
 	has.Can = topology.CanWrite
-	token := topology.PutToken{ID: id, Terms: &topology.TokenTerms{Operator: id, Rights: has}}
-	w.Must(topology.Command{PutToken: &token})
+	token := state.PutToken{ID: id, Terms: &state.TokenTerms{Operator: id, Rights: has}}
+	w.Must(state.Command{PutToken: &token})
 	ctx := context.WithValue(w.T.Context(), operatorKey{}, api.OperatorOf(w.State, token))
 	return httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
 }
 
 func putSet(w *statetest.World, set string, apps ...intent.App) {
-	put := topology.PutIntents{Set: set, Intents: intent.Intents{Apps: apps}.Normalize(), Secrets: map[string]topology.SecretValue{}}
+	put := state.PutIntents{Set: set, Intents: intent.Intents{Apps: apps}.Normalize(), Secrets: map[string]state.SecretValue{}}
 	for _, app := range apps {
 		for name := range app.Secrets {
-			if _, exists := topology.SecretsOf(w.State).Get(name); !exists {
-				put.Secrets[name] = topology.SecretValue{Version: 1, ID: name, Key: "k", Sealed: []byte("v")}
+			if _, exists := state.SecretsOf(w.State).Get(name); !exists {
+				put.Secrets[name] = state.SecretValue{Version: 1, ID: name, Key: "k", Sealed: []byte("v")}
 			}
 		}
 	}
 	put.Intents = put.WithSecretVersionsPinned(w.State)
-	w.Must(topology.Command{PutIntents: &put})
+	w.Must(state.Command{PutIntents: &put})
 }
 
 func imageApp(name string, change ...func(*intent.App)) intent.App {
@@ -139,14 +140,14 @@ func TestConfinedTokenCannotAccessAppsWithRootProcesses(t *testing.T) {
 	w, has := latestWorld(t), topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}, Confined: true}
 	w.Enrol("h1")
 	w.Put(statetest.NewApp("web", 1, asRoot))
-	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
+	w.Must(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
 	w.Put(statetest.NewApp("web", 1))
 	// Earlier releases know only the list of apps.
-	if now := (topology.Rights{Can: has.Can, Apps: has.In(w.State).Apps}); !now.Scoped() || now.Covers("web") {
+	if now := (topology.Rights{Can: has.Can, Apps: state.RightsIn(has, w.State).Apps}); !now.Scoped() || now.Covers("web") {
 		t.Errorf("the rights are %+v", now)
 	}
-	w.Must(topology.Command{DeleteApp: &topology.DeleteApp{Name: "web"}})
-	if !has.In(w.State).Covers("web") {
+	w.Must(state.Command{DeleteApp: &state.DeleteApp{Name: "web"}})
+	if !state.RightsIn(has, w.State).Covers("web") {
 		t.Error("the rights do not return")
 	}
 }
@@ -160,14 +161,14 @@ func TestImageNamesAreScopedToTheOperator(t *testing.T) {
 		owner, err := checkImageNameAccess(by, w.State, "push", name)
 		wantRefusal(t, name, err, "")
 		run := imageApp("any").Run
-		w.Must(topology.Command{NameImage: &topology.NamedImage{Name: name, Digest: run.Digest, Layers: run.Layers, Owner: owner}})
+		w.Must(state.Command{NameImage: &state.NamedImage{Name: name, Digest: run.Digest, Layers: run.Layers, Owner: owner}})
 	}
 	for name, refusal := range map[string]string{"postgres:17": "", "base:1": "other rights", "blog:1": "other rights"} {
 		_, err := checkImageNameAccess(shop, w.State, "push", name)
 		wantRefusal(t, name, err, refusal)
 	}
 	list := func(by *http.Request) (names []string, limits map[string][]string) {
-		got := visibleImages(by, w.State, api.ImagesOf(w.State, topology.Observations{}))
+		got := visibleImages(by, w.State, api.ImagesOf(w.State, state.Observations{}))
 		for _, im := range got.Images {
 			names = append(names, im.Name)
 		}
@@ -197,7 +198,7 @@ func TestTokenMayReapplyUnchangedTargetsAndWebhooks(t *testing.T) {
 	same := func(*intent.Intents) {}
 	shop := asOperator(w, "shop", topology.Rights{Set: "shop", Confined: true})
 	wantRefusal(t, "the first apply", checkDeclarationAccess(shop, w.State, api.ApplyRequest{Set: "shop"}, file(same)), "declare a backup target")
-	w.Must(topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: file(same)}})
+	w.Must(state.Command{PutIntents: &state.PutIntents{Set: "shop", Intents: file(same)}})
 	for name, c := range map[string]struct {
 		prune   bool
 		change  func(*intent.Intents)
@@ -232,7 +233,7 @@ func TestSettingForbidsRestrictedTokensToReferToOtherProjects(t *testing.T) {
 	putSet(w, "shop", app("shop-db", ""), app("shop", "mail"))
 	ci, plain := asOperator(w, "ci", topology.Rights{Set: "shop", Confined: true}), asOperator(w, "ann", topology.Rights{Set: "shop"})
 	for _, reach := range []topology.Boundary{"", topology.BoundaryOwn, topology.BoundaryAny} {
-		w.Must(topology.Command{Boundaries: &topology.Boundaries{ConfinedReach: reach}})
+		w.Must(state.Command{Boundaries: &topology.Boundaries{ConfinedReach: reach}})
 		check := func(what string, foreign bool, err error) {
 			if refused := foreign && reach == topology.BoundaryOwn; (err != nil) != refused || refused && !strings.Contains(err.Error(), "confined_reach") {
 				t.Errorf("confined_reach=%s, %s: %v", reach, what, err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -70,7 +71,7 @@ func TestEveryAppFieldIsAllowedOrRefusedForAnUnprivilegedToken(t *testing.T) {
 		for _, app := range apps {
 			in := intent.Intents{Apps: []intent.App{app()}}
 			setField(reflect.ValueOf(&in).Elem(), strings.Split(path, "."), value)
-			_, needsAdministrator := topology.FindNewRepairConsent(w.State, in)
+			_, needsAdministrator := state.FindNewRepairConsent(w.State, in)
 			if needsAdministrator || AuthorizeDeclarations(op, w.State, in) != nil {
 				return true
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -13,7 +14,7 @@ import (
 
 // checkGroupAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
 // with an app outside the operator's rights. Sharing that already exists stays allowed.
-func checkGroupAccess(op api.Operator, state *topology.State, newSpec intent.App) error {
+func checkGroupAccess(op api.Operator, state *state.State, newSpec intent.App) error {
 	stored, _ := state.App(newSpec.Name)
 	for _, partner := range newlyGroupedApps(stored, newSpec) {
 		if other := groupMemberOutsideRights(op.Rights, state, partner); other != "" {
@@ -35,7 +36,7 @@ func checkGroupAccess(op api.Operator, state *topology.State, newSpec intent.App
 
 // newlyGroupedApps lists the apps with which an app would begin to share a host, a network namespace or a volume. It
 // compares the new spec with the current and the last stable one.
-func newlyGroupedApps(stored topology.App, newSpec intent.App) (apps []string) {
+func newlyGroupedApps(stored state.App, newSpec intent.App) (apps []string) {
 	oldSpecs := []intent.App{stored.Spec, stored.Versions[stored.Stable]}
 	for _, name := range newSpec.Place.With {
 		if !slices.Contains(stored.Spec.Place.With, name) {
@@ -60,8 +61,8 @@ func newlyGroupedApps(stored topology.App, newSpec intent.App) (apps []string) {
 
 // groupMemberOutsideRights returns an app that the rights do not cover, among the given app and the apps that must run on the
 // same host (its group). It returns "" if the rights cover them all.
-func groupMemberOutsideRights(rights topology.Rights, state *topology.State, app string) string {
-	members := cmp.Or(state.ColocationGroup(app), &topology.ColocationGroup{Apps: []string{app}}).Apps
+func groupMemberOutsideRights(rights topology.Rights, st *state.State, app string) string {
+	members := cmp.Or(st.ColocationGroup(app), &state.ColocationGroup{Apps: []string{app}}).Apps
 	if i := slices.IndexFunc(members, func(name string) bool { return !rights.Covers(name) }); i >= 0 {
 		return members[i]
 	}
@@ -69,7 +70,7 @@ func groupMemberOutsideRights(rights topology.Rights, state *topology.State, app
 }
 
 // checkRightsCoverGroup refuses a request that stops or moves app, if the caller's rights do not cover its whole group.
-func checkRightsCoverGroup(r *http.Request, state *topology.State, verb, app string) error {
+func checkRightsCoverGroup(r *http.Request, state *state.State, verb, app string) error {
 	if other := groupMemberOutsideRights(rightsOf(r), state, app); other != "" {
 		return outOfScopeError(r, verb+" "+clip.Text(app)+" together with app "+clip.Text(other)+" of its group")
 	}
@@ -78,7 +79,7 @@ func checkRightsCoverGroup(r *http.Request, state *topology.State, verb, app str
 
 // checkRollbackTargetAccess keeps a rollback from bypassing the limits of the caller's token. The old version must not newly
 // share resources with other users' apps, need host privileges that the token forbids, or weaken the app's backup.
-func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored topology.App, target intent.App) error {
+func checkRollbackTargetAccess(r *http.Request, state *state.State, stored state.App, target intent.App) error {
 	op, _ := operatorOf(r)
 	if !op.Scoped() {
 		return nil

@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // visibleImages returns the images that the caller's apps run, and the image names that apply to those apps.
-func visibleImages(r *http.Request, state *topology.State, all api.Images) api.Images {
+func visibleImages(r *http.Request, state *state.State, all api.Images) api.Images {
 	rights := tokenRights(r, state)
 	if !rights.Scoped() {
 		return all
@@ -34,9 +35,9 @@ func visibleImages(r *http.Request, state *topology.State, all api.Images) api.I
 
 // imageOwners maps each image name to the rights of the token that pushed it. Those rights decide who may see or replace the
 // image.
-func imageOwners(state *topology.State) map[string]topology.Rights {
+func imageOwners(st *state.State) map[string]topology.Rights {
 	owners := map[string]topology.Rights{}
-	for _, n := range topology.ImagesOf(state).Named {
+	for _, n := range state.ImagesOf(st).Named {
 		owners[n.Name] = n.Owner
 	}
 	return owners
@@ -44,7 +45,7 @@ func imageOwners(state *topology.State) map[string]topology.Rights {
 
 // checkImageNameAccess lets a caller replace or remove an image name only with at least the rights of whoever pushed it. It
 // returns the caller's rights, to be stored with the name for later checks.
-func checkImageNameAccess(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
+func checkImageNameAccess(r *http.Request, state *state.State, verb, name string) (topology.Rights, error) {
 	rights := tokenRights(r, state)
 	if !rights.Scoped() {
 		return topology.Rights{}, nil

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -28,7 +29,7 @@ func TestOnlyAnOperatorOfAllAppsAddsAnExternalNetwork(t *testing.T) {
 		return statetest.NewApp("web", 1, statetest.OwnNetwork, func(a *intent.App) { a.Networks = map[string]intent.Network{network: {External: external}} })
 	}
 	w := statetest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	w.Put(web("old", true))
 	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}}}
 	if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {

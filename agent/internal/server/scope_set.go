@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // tokenRights returns the caller's rights as stored in its token, before Rights.In resolves them to the current apps.
-func tokenRights(r *http.Request, state *topology.State) topology.Rights {
+func tokenRights(r *http.Request, state *state.State) topology.Rights {
 	op, _ := operatorOf(r)
 	if t, ok := state.Token(op.ID); ok && t.IsOperatorToken() {
 		return t.Terms.Rights
@@ -25,7 +26,7 @@ func tokenRights(r *http.Request, state *topology.State) topology.Rights {
 
 // reloadOperatorRights returns the calling operator, with the list of permitted apps recomputed from the given state.
 // That list may have changed since the request was authorized, for example because an app has joined the token's project.
-func reloadOperatorRights(r *http.Request, state *topology.State) api.Operator {
+func reloadOperatorRights(r *http.Request, state *state.State) api.Operator {
 	op, _ := operatorOf(r)
 	if t, ok := state.Token(op.ID); ok && t.IsOperatorToken() {
 		return api.OperatorOf(state, t)
@@ -42,7 +43,7 @@ func hasProjectPrefix(project, name string) bool {
 // withRightsForNewApps extends a project's token to the apps that the request is about to create. Their names must start
 // with the project's name. Logs and events are stored by app name, so a freely chosen name could expose those of someone
 // else's deleted app.
-func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.App) api.Operator {
+func withRightsForNewApps(op api.Operator, state *state.State, apps []intent.App) api.Operator {
 	op.Apps = slices.Clone(op.Apps)
 	for _, app := range apps {
 		if _, exists := state.App(app.Name); op.Set != "" && !exists && hasProjectPrefix(op.Set, app.Name) {
@@ -55,7 +56,7 @@ func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.
 // ownsProject reports whether a project, a group of apps that are applied together, belongs entirely to the operator. The
 // operator needs rights to every app in it. The token must also name the project, or an app with the project's name as its
 // prefix.
-func ownsProject(op api.Operator, state *topology.State, project string) bool {
+func ownsProject(op api.Operator, state *state.State, project string) bool {
 	named := op.Set == project || op.Set == "" && slices.ContainsFunc(op.Apps, func(app string) bool { return hasProjectPrefix(project, app) })
 	return project != "" && named && !slices.ContainsFunc(state.DeclarationsInSet(project).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
 }
@@ -63,7 +64,7 @@ func ownsProject(op api.Operator, state *topology.State, project string) bool {
 // authorizeProjectMembership restricts which project an operator may put apps into. A token for one project cannot put them
 // into another. A token restricted to unprivileged apps cannot add them to someone else's project, because the apps of a
 // project share a network.
-func authorizeProjectMembership(op api.Operator, state *topology.State, project string, apps []intent.App) error {
+func authorizeProjectMembership(op api.Operator, state *state.State, project string, apps []intent.App) error {
 	for _, app := range apps {
 		oldProject, exists := state.SetOf(app.Name)
 		switch {
@@ -80,25 +81,25 @@ func authorizeProjectMembership(op api.Operator, state *topology.State, project 
 // mayPrune reports whether an operator with limited rights may prune a project, which deletes its declarations that the
 // request omits. The operator needs rights to all of its declarations except the kept ones. The token must be for the
 // project as a whole: with a token for named apps, someone else's app could join the project before the commit.
-func mayPrune(op api.Operator, state *topology.State, project string, keptKeys []string) bool {
+func mayPrune(op api.Operator, st *state.State, project string, keptKeys []string) bool {
 	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(keptKeys, key) }
-	return op.Set != "" && project == op.Set && !slices.ContainsFunc(topology.KeysOf(state.DeclarationsInSet(project)), foreign)
+	return op.Set != "" && project == op.Set && !slices.ContainsFunc(state.KeysOf(st.DeclarationsInSet(project)), foreign)
 }
 
 // unchangedNonAppDeclarations lists the backup targets, webhooks and host settings that a request contains but does not
 // change. A token limited to some apps may submit those, so that a CI pipeline can reapply a file that an administrator has
 // applied first. Backup targets and webhooks count only within the operator's own project.
-func unchangedNonAppDeclarations(op api.Operator, state *topology.State, project string, intents intent.Intents) (keys []string) {
-	keys = topology.RepeatedHostBlocks(state, intents)
-	if len(intents.BackupTargets)+len(intents.Notifies) == 0 || project != op.Set && !ownsProject(op, state, project) {
+func unchangedNonAppDeclarations(op api.Operator, st *state.State, project string, intents intent.Intents) (keys []string) {
+	keys = state.RepeatedHostBlocks(st, intents)
+	if len(intents.BackupTargets)+len(intents.Notifies) == 0 || project != op.Set && !ownsProject(op, st, project) {
 		return keys
 	}
 	add := func(one intent.Intents) {
-		key := topology.KeysOf(one)[0]
-		stored, _ := state.DeclarationByKey(key)
+		key := state.KeysOf(one)[0]
+		stored, _ := st.DeclarationByKey(key)
 		newJSON, _ := json.Marshal(one) // cannot fail, because these declarations have only strings and numbers
 		oldJSON, _ := json.Marshal(stored)
-		if owner, _ := state.SetOf(key); project != "" && owner == project && bytes.Equal(newJSON, oldJSON) {
+		if owner, _ := st.SetOf(key); project != "" && owner == project && bytes.Equal(newJSON, oldJSON) {
 			keys = append(keys, key)
 		}
 	}
@@ -113,21 +114,21 @@ func unchangedNonAppDeclarations(op api.Operator, state *topology.State, project
 
 // ownsSecret reports whether a user with a token for one project may use a secret and change its value. The secret must have
 // been created by that project, possibly in this very request, and nothing outside the project may use it.
-func ownsSecret(op api.Operator, state *topology.State, name string, values map[string][]byte) bool {
+func ownsSecret(op api.Operator, st *state.State, name string, values map[string][]byte) bool {
 	if op.Set == "" || !op.Allows(topology.CanWrite) {
 		return false
 	}
-	x, exists := topology.SecretsOf(state).Get(name)
+	x, exists := state.SecretsOf(st).Get(name)
 	if !exists {
 		return values[name] != nil && hasProjectPrefix(op.Set, name)
 	}
-	foreign := func(use topology.SecretUse) bool { return !op.Covers(use.App) }
-	return x.Owner() == op.Set && !slices.ContainsFunc(topology.SecretUses(state)[name], foreign) && !topology.MeshUses(state, name)
+	foreign := func(use state.SecretUse) bool { return !op.Covers(use.App) }
+	return x.Owner() == op.Set && !slices.ContainsFunc(state.SecretUses(st)[name], foreign) && !state.MeshUses(st, name)
 }
 
 // forbiddenSecretValue checks the secrets that a request wants to write. It returns the name of the first one that the
 // caller may not write, if there is one.
-func forbiddenSecretValue(r *http.Request, state *topology.State, values map[string][]byte) (name string, ok bool) {
+func forbiddenSecretValue(r *http.Request, state *state.State, values map[string][]byte) (name string, ok bool) {
 	if writeMesh.grantedBy(rightsOf(r), "") {
 		return "", false
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -28,13 +28,13 @@ func newSecretsAPI(cfg *Config) *secretsAPI {
 
 // getSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use.
 func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.LinearizableState(r.Context())
+	st, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
-	for _, x := range topology.SecretsOf(state).UserDefined() {
+	rights, uses, out := rightsOf(r), state.SecretUses(st), []api.Secret{}
+	for _, x := range state.SecretsOf(st).UserDefined() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{
 			Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(),
@@ -54,8 +54,8 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 		if !rights.Scoped() {
-			line.BackupTargets, line.DNSHook = topology.TargetsUsing(state, x.Name), topology.DNSHookUsesSecret(state, x.Name)
-			line.Notifies = topology.NotifiesUsing(state, x.Name)
+			line.BackupTargets, line.DNSHook = state.TargetsUsing(st, x.Name), state.DNSHookUsesSecret(st, x.Name)
+			line.Notifies = state.NotifiesUsing(st, x.Name)
 		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
 			out = append(out, line)
@@ -71,42 +71,42 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, err := s.raft.LinearizableState(r.Context())
+	st, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	state = withDraft(r.Context(), state)
-	old, exists := topology.SecretsOf(state).Get(name)
-	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: state.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
+	st = withDraft(r.Context(), st)
+	old, exists := state.SecretsOf(st).Get(name)
+	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: st.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
 	if v, _ := old.Value(old.Current); exists && req.IfMissing && v.Key != "" {
 		resp.Version, resp.Kept = old.Current, true
 		return resp, nil
 	}
 
-	value, err := s.nextSecretValue(r, state, name, req)
+	value, err := s.nextSecretValue(r, st, name, req)
 	if err != nil {
 		return nil, err
 	}
-	cmd := topology.PutSecret{Name: name, Value: value}
+	cmd := state.PutSecret{Name: name, Value: value}
 	if !req.NoRollout {
-		cmd = topology.NewPutSecret(state, name, value)
+		cmd = state.NewPutSecret(st, name, value)
 	}
 	if resp.Kept = value.Version == old.Current && len(cmd.Apps) == 0; resp.Kept {
 		resp.Version = old.Current
 		return resp, nil
 	}
 
-	res, err := commit(r, s.raft, topology.Command{PutSecret: &cmd})
+	res, err := commit(r, s.raft, state.Command{PutSecret: &cmd})
 	if err != nil {
 		return nil, err
 	}
 	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // a retried request: the state read above already has the change
-		resp.Version, cmd = old.Current, topology.PutSecret{}
+		resp.Version, cmd = old.Current, state.PutSecret{}
 	}
-	resp.Changes = append(resp.Changes, cmd.Changes(state)...)
+	resp.Changes = append(resp.Changes, cmd.Changes(st)...)
 	if value.Version != old.Current && !req.Rollback {
-		resp.BackupWarnings = api.PasswordWarnings(state, name)
+		resp.BackupWarnings = api.PasswordWarnings(st, name)
 	}
 	for app, version := range cmd.Apps {
 		resp.Versions[app] = version
@@ -125,42 +125,42 @@ func decodeSecret(name string, body []byte) (req api.SetSecretRequest, err error
 	switch given := len(req.Value) > 0; {
 	case given == (req.Generate || req.Rollback), req.Generate && req.Rollback:
 		return req, api.Errorf(api.CodeInvalid, `set secret %s: want exactly one of "value", "generate" and "rollback"; a value is not empty`, name)
-	case len(req.Value) > topology.MaxSecretBytes:
-		return req, api.Errorf(api.CodeInvalid, "set secret %s: the value has %d bytes, the limit is %d", name, len(req.Value), topology.MaxSecretBytes)
+	case len(req.Value) > state.MaxSecretBytes:
+		return req, api.Errorf(api.CodeInvalid, "set secret %s: the value has %d bytes, the limit is %d", name, len(req.Value), state.MaxSecretBytes)
 	}
 	return req, nil
 }
 
 // nextSecretValue returns the value that a request makes current.
-func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, name string, req api.SetSecretRequest) (topology.SecretValue, error) {
-	old, exists := topology.SecretsOf(state).Get(name)
+func (s *secretsAPI) nextSecretValue(r *http.Request, st *state.State, name string, req api.SetSecretRequest) (state.SecretValue, error) {
+	old, exists := state.SecretsOf(st).Get(name)
 	current, _ := old.Value(old.Current)
 	target, kept := old.Value(cmp.Or(req.To, old.Previous()))
 	switch {
 	case req.Rollback && !exists:
-		return topology.SecretValue{}, api.Errorf(api.CodeNotFound, "roll back secret %s: there is no such secret (ganglion secret list)", name)
+		return state.SecretValue{}, api.Errorf(api.CodeNotFound, "roll back secret %s: there is no such secret (ganglion secret list)", name)
 	case req.Rollback && !kept && req.To != 0:
-		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: v%d is not kept (ganglion secret list)", name, req.To)
+		return state.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: v%d is not kept (ganglion secret list)", name, req.To)
 	case req.Rollback && !kept:
-		return topology.SecretValue{}, api.Errorf(api.CodeRejected,
+		return state.SecretValue{}, api.Errorf(api.CodeRejected,
 			"roll back secret %s: no value before v%d is kept; set the value that you want", name, old.Current)
 	case req.Rollback:
-		return topology.SecretValue{Version: target.Version}, nil
+		return state.SecretValue{Version: target.Version}, nil
 	case req.Generate:
 		req.Value = randomValue()
 	case exists && s.vault.Equal(name, current, req.Value):
-		return topology.SecretValue{Version: old.Current}, nil
+		return state.SecretValue{Version: old.Current}, nil
 	}
 
 	if node := s.raft.Node(); node != nil && current.Generated {
 		// The current value was generated, so no user has a copy with which to undo this change. Try to raise the mesh to
 		// the mesh level that retains replaced values.
-		_ = node.RequireFeatureLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
+		_ = node.RequireFeatureLevel(r.Context(), state.Command{PutSecret: &state.PutSecret{Value: state.SecretValue{Until: 1}}})
 	}
 
-	sealer, err := s.sealer(r, state)
+	sealer, err := s.sealer(r, st)
 	if err != nil {
-		return topology.SecretValue{}, err
+		return state.SecretValue{}, err
 	}
 	value, err := sealer.Seal(name, old.Last+1, req.Value)
 	value.Generated, value.At = req.Generate, time.Now().Unix()
@@ -169,13 +169,13 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 
 // sealer returns the Sealer that encrypts new values. It first checks the mesh level, because voters of an
 // earlier release cannot store a key.
-func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sealer, error) {
+func (s *secretsAPI) sealer(r *http.Request, st *state.State) (secrets.Sealer, error) {
 	if node := s.raft.Node(); node != nil {
-		if err := node.RequireFeatureLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{}}); err != nil {
+		if err := node.RequireFeatureLevel(r.Context(), state.Command{PutSecret: &state.PutSecret{}}); err != nil {
 			return secrets.Sealer{}, err
 		}
 	}
-	return s.vault.Sealer(r.Context(), state)
+	return s.vault.Sealer(r.Context(), st)
 }
 
 // randomValue returns 32 random letters and digits, which need no quoting in a URL or a shell. They
@@ -183,7 +183,7 @@ func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sea
 func randomValue() []byte { return []byte(rand.Text() + rand.Text())[:32] }
 
 func (s *secretsAPI) deleteSecret(r *http.Request, _ []byte) (any, error) {
-	res, err := commit(r, s.raft, topology.Command{DeleteSecret: &topology.DeleteSecret{Name: r.PathValue("name")}})
+	res, err := commit(r, s.raft, state.Command{DeleteSecret: &state.DeleteSecret{Name: r.PathValue("name")}})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
@@ -224,7 +224,7 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 	case node == nil || !mesh.HasRecentLeaderContact(node.Status()):
 		return nil, api.Errorf(api.CodeNoLeader, "fetch the keys of secrets at %s: it is not a voter in contact with the leader", s.self.Name)
 	case len(req.IDs) == 0:
-		req.IDs = topology.SecretsOf(node.State()).Keys()
+		req.IDs = state.SecretsOf(node.State()).Keys()
 	}
 	if err := s.vault.Fetch(r.Context(), req.IDs); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "host %s: %v", s.self.Name, err)
@@ -234,17 +234,17 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 
 // restoreSecrets prepares the secrets of a snapshot for a restore: those that the mesh lacks are re-encrypted with its
 // current key. It returns the resulting restore command, and the names of the secrets that could not be decrypted.
-func (s *secretsAPI) restoreSecrets(r *http.Request, state *topology.State, req api.RestoreRequest) (topology.Restore, []string, error) {
+func (s *secretsAPI) restoreSecrets(r *http.Request, st *state.State, req api.RestoreRequest) (state.Restore, []string, error) {
 	if len(req.Restore.Secrets) == 0 {
 		return req.Restore, nil, nil
 	}
-	if err := s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()); err != nil && !secrets.IsLost(err) {
+	if err := s.vault.Fetch(r.Context(), state.SecretsOf(st).Keys()); err != nil && !secrets.IsLost(err) {
 		return req.Restore, nil, api.Errorf(api.CodeNoLeader, "restore: %v; nothing was changed; try again when all voters answer", err)
 	}
-	sealer, err := s.sealer(r, state)
+	sealer, err := s.sealer(r, st)
 	if err != nil {
 		return req.Restore, nil, err
 	}
-	restore, lost := req.Restore.WithSecrets(state, s.vault.Readable, s.vault.Reseal(sealer, req.SecretKeys))
+	restore, lost := req.Restore.WithSecrets(st, s.vault.Readable, s.vault.Reseal(sealer, req.SecretKeys))
 	return restore, lost, nil
 }

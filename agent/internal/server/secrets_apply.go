@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
@@ -15,19 +15,19 @@ import (
 // planSecretChanges returns the changes of secrets that a plan shows, and warnings about values that were not compared. Only a
 // caller who may set the secrets learns whether a value differs, because others could test guesses.
 func (s *secretsAPI) planSecretChanges(
-	r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents,
-) (map[string]topology.SecretValue, []string, error) {
-	if _, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
-		return req.PlannedSecrets(state, intents, nil)
+	r *http.Request, st *state.State, req api.ApplyRequest, intents intent.Intents,
+) (map[string]state.SecretValue, []string, error) {
+	if _, foreign := forbiddenSecretValue(r, st, req.Secrets); foreign || len(req.Secrets) == 0 {
+		return req.PlannedSecrets(st, intents, nil)
 	}
-	_ = s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()) // on an error, a stored value that cannot be decrypted counts as changed
-	return req.PlannedSecrets(state, intents, s.vault.Equal)
+	_ = s.vault.Fetch(r.Context(), state.SecretsOf(st).Keys()) // on an error, a stored value that cannot be decrypted counts as changed
+	return req.PlannedSecrets(st, intents, s.vault.Equal)
 }
 
 // encryptChangedSecrets encrypts the secret values that an apply changes.
 func (s *secretsAPI) encryptChangedSecrets(
-	r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents,
-) (map[string]topology.SecretValue, error) {
+	r *http.Request, state *state.State, req api.ApplyRequest, intents intent.Intents,
+) (map[string]state.SecretValue, error) {
 	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign {
 		return nil, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}

@@ -6,12 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // setRoleVacantSince records in an app's status since when none of its copies has had the role that one of its ports routes
 // to, such as a database's primary. The time before the first copy was ready does not count.
-func setRoleVacantSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
+func setRoleVacantSince(st topology.AppStatus, obs state.Observations, reports HostReports) {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -67,7 +68,7 @@ type Config struct {
 	Vault     *secrets.Vault
 	Redact    func(app, text string) string // masks secrets in the output of copies
 
-	TestNotify func(ctx context.Context, state *topology.State, name string) error
+	TestNotify func(ctx context.Context, state *state.State, name string) error
 
 	Recorder *eventlog.Recorder
 	Stream   *eventlog.Stream // nil: nats_stream is off
@@ -80,7 +81,7 @@ type Config struct {
 
 	NeverVoter bool // refuse to start a Raft server
 	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
-	Serve func(host string) (topology.HostAssignments, bool)
+	Serve func(host string) (state.HostAssignments, bool)
 }
 
 // Host is the agent that the server belongs to.
@@ -107,12 +108,12 @@ type Host interface {
 // Leader is the leader role of this host. Its answers are current only while it leads.
 type Leader interface {
 	Leading() bool
-	Observations(*topology.State) topology.Observations
+	Observations(*state.State) state.Observations
 	// Decision returns the last decision of this term, nil before the first.
 	Decision() *planner.Decision
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
 	// Addresses returns the floating addresses that a host holds, or that some host should hold.
-	Addresses(*topology.State) []api.MeshAddress
+	Addresses(*state.State) []api.MeshAddress
 	// AskForPaths asks all hosts to check the given file system paths, which an app is about to mount. The results arrive in
 	// their next reports.
 	AskForPaths(paths []string)
@@ -120,7 +121,7 @@ type Leader interface {
 	Retire(hostID string)
 	// Voters returns, by host, whether each voter answers.
 	Voters() map[string]bool
-	PublishThaw(*topology.State) error
+	PublishThaw(*state.State) error
 }
 
 // HostReports holds the last report of each host at the leader.
@@ -143,7 +144,7 @@ type HostReports interface {
 // AgentRequestHandler answers the requests that agents send to the leader. The server has authorized them.
 type AgentRequestHandler interface {
 	Report(api.Report) api.ReportAck
-	RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error)
+	RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]state.LeaseRef, error)
 	Permit(context.Context, api.PermitRequest) (api.Permit, error)
 	Lend(context.Context, api.LoanRequest) (api.LoanResponse, error)
 	Act(ctx context.Context, req api.ActRequest, key string) error

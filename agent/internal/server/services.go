@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -150,7 +151,7 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, connections
 
 // connectivityWarnings returns warnings about an app's connectivity, such as a port that listens only on loopback. Each warning
 // appears once, and names the first copy or host that is affected.
-func connectivityWarnings(state *topology.State, st topology.AppStatus, reports HostReports, singleHostMesh bool) (notes []string) {
+func connectivityWarnings(state *state.State, st topology.AppStatus, reports HostReports, singleHostMesh bool) (notes []string) {
 	app, _ := state.App(st.App)
 	refers, now, seen := len(app.Spec.References()) > 0, time.Now(), map[string]bool{}
 	note := func(key, text string) {

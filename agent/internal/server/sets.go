@@ -7,7 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -40,7 +40,7 @@ func (aa *appsAPI) getAppSets(r *http.Request, _ []byte) (any, error) {
 
 // maySupportNetNamespaces reports whether some host may be able to give copies their own network. It is false only if hosts
 // have reported, and none of them can.
-func maySupportNetNamespaces(obs topology.Observations) bool {
+func maySupportNetNamespaces(obs state.Observations) bool {
 	reported := false
 	for _, h := range obs.Hosts {
 		if h.Reported && h.NoNetwork == "" {
@@ -51,11 +51,11 @@ func maySupportNetNamespaces(obs topology.Observations) bool {
 	return !reported
 }
 
-func (a *leaderlessAPI) getAppSets(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getAppSets(r *http.Request, state *state.State) (any, error) {
 	return visibleAppSets(r, state), nil
 }
 
-func visibleAppSets(r *http.Request, state *topology.State) api.Sets {
+func visibleAppSets(r *http.Request, state *state.State) api.Sets {
 	sets := api.SetsIn(state)
 	for _, a := range sets.Apps {
 		if a.Set != "" && !rightsOf(r).Covers(a.App) && !slices.Contains(sets.Partial, a.Set) {
@@ -71,7 +71,7 @@ func visibleAppSets(r *http.Request, state *topology.State) api.Sets {
 
 // checkProjectTakeover rejects a request that would take over declarations which belong to another project. The user can
 // allow that explicitly, through req.Take.
-func checkProjectTakeover(state *topology.State, req api.ApplyRequest) error {
+func checkProjectTakeover(state *state.State, req api.ApplyRequest) error {
 	if why := state.CheckNoOwnershipConflict(req.Set, req.Intents); why != nil && !req.Take {
 		return mesh.Rejection(why)
 	}

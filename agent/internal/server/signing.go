@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
@@ -33,8 +33,8 @@ type signingAPI struct {
 }
 
 // setSigning commits a change of the policy.
-func (s *signingAPI) setSigning(r *http.Request, c topology.SetSigning, description string) error {
-	if _, err := commit(r, s.raft, topology.Command{SetSigning: &c}); err != nil {
+func (s *signingAPI) setSigning(r *http.Request, c state.SetSigning, description string) error {
+	if _, err := commit(r, s.raft, state.Command{SetSigning: &c}); err != nil {
 		return err
 	}
 	s.log.Warn("the policy on signatures of packages was changed", "change", description, "by", requesterOf(r))
@@ -69,7 +69,7 @@ func (s *signingAPI) postSigning(r *http.Request, body []byte) (any, error) {
 	if req.Required {
 		description = "require signatures"
 	}
-	return nil, s.setSigning(r, topology.SetSigning{Require: &req.Required}, description)
+	return nil, s.setSigning(r, state.SetSigning{Require: &req.Required}, description)
 }
 
 // postSigningKey adds a key to those whose package signatures the mesh trusts.
@@ -82,7 +82,7 @@ func (s *signingAPI) postSigningKey(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "trust key %s: %v", req.Name, err)
 	}
-	err = s.setSigning(r, topology.SetSigning{Trust: &topology.SigningKey{Name: req.Name, Key: key.String()}}, "trust key "+req.Name)
+	err = s.setSigning(r, state.SetSigning{Trust: &state.SigningKey{Name: req.Name, Key: key.String()}}, "trust key "+req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -91,17 +91,17 @@ func (s *signingAPI) postSigningKey(r *http.Request, body []byte) (any, error) {
 
 // deleteSigningKey removes a trusted signing key. Apps that were admitted with its signature keep running.
 func (s *signingAPI) deleteSigningKey(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.LinearizableState(r.Context())
+	st, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	name, out := r.PathValue("name"), api.DistrustResponse{Apps: []string{}}
-	if err := s.setSigning(r, topology.SetSigning{Distrust: name}, "distrust key "+name); err != nil {
+	if err := s.setSigning(r, state.SetSigning{Distrust: name}, "distrust key "+name); err != nil {
 		return nil, err
 	}
-	for _, app := range state.Apps() {
+	for _, app := range st.Apps() {
 		for _, key := range app.Signed { // order does not matter
-			if state.SigningPolicy().TrustedKeyName(key) == name {
+			if st.SigningPolicy().TrustedKeyName(key) == name {
 				out.Apps = append(out.Apps, app.Spec.Name)
 				break
 			}
@@ -126,30 +126,30 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeInvalid, "sign package %s: %v", d.Short(), err)
 	}
 
-	state, err := s.raft.LinearizableState(r.Context())
+	st, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	key, waiting, err := s.findSigner(r, state.SigningPolicy(), sig, d, req.URL)
+	key, waiting, err := s.findSigner(r, st.SigningPolicy(), sig, d, req.URL)
 	if err != nil || waiting.Why != "" {
 		return api.SignatureResponse{Digest: string(d), SignedBy: []string{}, Waiting: waiting.Why, Stuck: waiting.Stuck}, err
 	}
 
-	put := topology.PutSignature{Digest: string(d), Key: key, Text: sig.String()}
-	if _, err := commit(r, s.raft, topology.Command{PutSignature: &put}); err != nil {
+	put := state.PutSignature{Digest: string(d), Key: key, Text: sig.String()}
+	if _, err := commit(r, s.raft, state.Command{PutSignature: &put}); err != nil {
 		return nil, err
 	}
-	s.log.Info("package is signed", "package", d.Short(), "key", state.SigningPolicy().TrustedKeyName(key))
+	s.log.Info("package is signed", "package", d.Short(), "key", st.SigningPolicy().TrustedKeyName(key))
 	if node := s.raft.Node(); node != nil {
-		state = node.State()
+		st = node.State()
 	}
-	return api.SignatureResponse{Digest: string(d), SignedBy: state.SignedBy(string(d))}, nil
+	return api.SignatureResponse{Digest: string(d), SignedBy: st.SignedBy(string(d))}, nil
 }
 
 // findSigner returns the trusted key that signed the package. If the check needs the package and this host is still
 // fetching it, findSigner returns the state of the fetch instead.
 func (s *signingAPI) findSigner(
-	r *http.Request, p topology.SigningPolicy, sig signature.Signature, d artifact.Digest, url string,
+	r *http.Request, p state.SigningPolicy, sig signature.Signature, d artifact.Digest, url string,
 ) (string, packages.State, error) {
 	keys := keysMatching(p, sig)
 	if len(keys) == 0 {
@@ -193,7 +193,7 @@ func (s *signingAPI) findSigner(
 
 // keysMatching returns the trusted keys with the signature's key id. A minisign id proves nothing,
 // and two keys may share one.
-func keysMatching(p topology.SigningPolicy, sig signature.Signature) (list []signature.Key) {
+func keysMatching(p state.SigningPolicy, sig signature.Signature) (list []signature.Key) {
 	for _, k := range p.Keys {
 		if key, err := signature.ParseKey(k.Key); err == nil && key.ID() == sig.KeyID() {
 			list = append(list, key)
@@ -224,7 +224,7 @@ func (s *signingAPI) fetchPackageToVerify(ctx context.Context, d artifact.Digest
 }
 
 // meshSigning summarises the policy for api.Mesh.
-func meshSigning(p topology.SigningPolicy) *api.MeshSigning {
+func meshSigning(p state.SigningPolicy) *api.MeshSigning {
 	if len(p.Keys) == 0 {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -122,7 +123,7 @@ func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 	return s.listStatuses(r, state), nil
 }
 
-func (s *statusAPI) listStatuses(r *http.Request, state *topology.State) []topology.AppStatus {
+func (s *statusAPI) listStatuses(r *http.Request, state *state.State) []topology.AppStatus {
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
 	appStatuses(all).addIngressReports(state, obs, s.reports)
@@ -154,7 +155,7 @@ func (s *statusAPI) appStatus(r *http.Request, app string) (topology.AppStatus, 
 
 // deletedAppStatuses lists the deleted apps of which hosts still report copies. Such an app stays visible until its
 // copies are gone.
-func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Observations) []topology.AppStatus {
+func (s *statusAPI) deletedAppStatuses(state *state.State, obs state.Observations) []topology.AppStatus {
 	byApp := map[string]*topology.AppStatus{}
 	var order []string
 	for _, h := range state.Hosts() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -37,11 +38,11 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "create token for an operator: only local root may, no host by itself")
 	}
 
-	state, err := ta.raft.LinearizableState(r.Context())
+	st, err := ta.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	made, put, err := NewToken(state, req, time.Now())
+	made, put, err := NewToken(st, req, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +50,7 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	// Drop the idempotency key. A retried request generates a new secret, but Raft would skip its command as a duplicate.
 	// The client would then get a token that was never stored.
 	r.Header.Del(api.HeaderRequest)
-	if _, err := commit(r, ta.raft, topology.Command{PutToken: &put}); err != nil {
+	if _, err := commit(r, ta.raft, state.Command{PutToken: &put}); err != nil {
 		return nil, err
 	}
 	return made, nil
@@ -58,37 +59,37 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 // NewToken returns a new token and the Raft command that stores it. Older releases cannot store a token's expiry or limits.
 // So while the mesh is still at their level, a join token requested without limits is stored in the old format and
 // never expires. That keeps the mesh compatible with those releases.
-func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
+func NewToken(st *state.State, req api.TokenRequest, now time.Time) (api.Token, state.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
-		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s",
+		return api.Token{}, state.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s",
 			clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
 	}
-	if len(state.Trust().CACert) == 0 { // the first leader has not committed the mesh's CA yet
-		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
+	if len(st.Trust().CACert) == 0 { // the first leader has not committed the mesh's CA yet
+		return api.Token{}, state.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
 	}
 
-	t, err := trust.NewToken(state.Trust().CACert, req.Role)
+	t, err := trust.NewToken(st.Trust().CACert, req.Role)
 	if err != nil {
-		return api.Token{}, topology.PutToken{}, err
+		return api.Token{}, state.PutToken{}, err
 	}
 	terms, err := tokenTermsOf(req, t.ID, now)
 	if err != nil {
-		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token: %v", err)
+		return api.Token{}, state.PutToken{}, api.Errorf(api.CodeInvalid, "create token: %v", err)
 	}
 
 	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID}
-	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
+	put := state.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
 	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
-	if !plain || state.FeatureLevel() >= topology.AccessLevel {
-		put.Terms, put.Ended, made.Expires = &terms, topology.EndedTokens(state, now), timeFromUnixMilli(terms.Expires)
+	if !plain || st.FeatureLevel() >= state.AccessLevel {
+		put.Terms, put.Ended, made.Expires = &terms, state.EndedTokens(st, now), timeFromUnixMilli(terms.Expires)
 	}
 	return made, put, nil
 }
 
 // tokenTermsOf returns the expiry, use limit and rights of a requested token, with defaults filled in.
-func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
-	terms := topology.TokenTerms{
+func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (state.TokenTerms, error) {
+	terms := state.TokenTerms{
 		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
 		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
 	}
@@ -112,7 +113,7 @@ func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (topology.Toke
 	return terms, terms.Check()
 }
 
-// timeFromUnixMilli converts Unix milliseconds, as in topology.TokenTerms, to a time. It returns nil for 0.
+// timeFromUnixMilli converts Unix milliseconds, as in state.TokenTerms, to a time. It returns nil for 0.
 func timeFromUnixMilli(unixMilli int64) *time.Time {
 	if unixMilli == 0 {
 		return nil
@@ -134,7 +135,7 @@ func (ta *tokensAPI) getTokens(r *http.Request, _ []byte) (any, error) {
 	return out, nil
 }
 
-func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
+func tokenInfo(t state.PutToken, now time.Time) api.TokenInfo {
 	info := api.TokenInfo{ID: t.ID, Role: t.Role, State: api.TokenValid}
 	terms := t.Terms
 	if terms == nil {
@@ -156,7 +157,7 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 }
 
 // tokensCreatedOnHost returns the valid tokens that were created by a local user of host, or by its agent.
-func tokensCreatedOnHost(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
+func tokensCreatedOnHost(state *state.State, host string, now time.Time) (list []api.TokenInfo) {
 	for _, t := range state.Tokens() {
 		info := tokenInfo(t, now)
 		if info.State == api.TokenValid && (strings.HasSuffix(info.By, "@"+host) || info.By == trust.RoleAgent+"/"+host) {
@@ -168,7 +169,7 @@ func tokensCreatedOnHost(state *topology.State, host string, now time.Time) (lis
 
 // deleteToken revokes a token, and returns its last state.
 func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
-	state, err := ta.raft.LinearizableState(r.Context())
+	st, err := ta.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -176,11 +177,11 @@ func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 	if intent.CheckName(id) != nil { // do not echo the ID: the user may have passed a whole token, with its secret
 		return nil, api.Errorf(api.CodeInvalid, "revoke token: the id is not valid; ganglion token list shows the ids")
 	}
-	t, ok := state.Token(id)
+	t, ok := st.Token(id)
 	if !ok {
-		return nil, api.Errorf(api.CodeNotFound, "revoke token %s: mesh %s has no such token (ganglion token list)", id, state.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "revoke token %s: mesh %s has no such token (ganglion token list)", id, st.MeshName())
 	}
-	if _, err := commit(r, ta.raft, topology.Command{DropToken: &topology.DropToken{ID: id}}); err != nil {
+	if _, err := commit(r, ta.raft, state.Command{DropToken: &state.DropToken{ID: id}}); err != nil {
 		return nil, err
 	}
 	return tokenInfo(t, time.Now()), nil
@@ -188,7 +189,7 @@ func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 
 // verifyPresentedToken returns the stored token of a join or login, if the request has its secret and
 // it has not expired.
-func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time.Time) (topology.PutToken, error) {
+func verifyPresentedToken(state *state.State, req trust.JoinRequest, now time.Time) (state.PutToken, error) {
 	t, ok := state.Token(req.TokenID)
 	switch {
 	case !ok || !req.Token().Verify(t.Hash):
@@ -203,7 +204,7 @@ func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time
 
 // login exchanges an operator's token for a client certificate that names the token. The answer contains neither the
 // gossip key nor the addresses of members.
-func login(r *http.Request, raft *mesh.LocalRaftServer, state *topology.State, t topology.PutToken, csr []byte) (any, error) {
+func login(r *http.Request, raft *mesh.LocalRaftServer, st *state.State, t state.PutToken, csr []byte) (any, error) {
 	key, err := mesh.CSRID(csr)
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
@@ -212,14 +213,14 @@ func login(r *http.Request, raft *mesh.LocalRaftServer, state *topology.State, t
 		return nil, api.Errorf(api.CodeDenied, "%s", why)
 	}
 
-	authority := mesh.AuthorityIn(state)
+	authority := mesh.AuthorityIn(st)
 	cert, err := authority.Sign(csr, t.ID, trust.RoleToken)
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
-	use := topology.Command{UseToken: &topology.UseToken{ID: t.ID, Key: key}, By: trust.RoleOperator + "/" + t.Terms.Operator}
+	use := state.Command{UseToken: &state.UseToken{ID: t.ID, Key: key}, By: trust.RoleOperator + "/" + t.Terms.Operator}
 	if _, err := commit(r, raft, use); err != nil {
 		return nil, err
 	}
-	return trust.JoinResponse{MeshID: state.MeshID(), MeshName: state.MeshName(), Role: trust.RoleToken, Cert: cert, CA: authority.CertPEM}, nil
+	return trust.JoinResponse{MeshID: st.MeshID(), MeshName: st.MeshName(), Role: trust.RoleToken, Cert: cert, CA: authority.CertPEM}, nil
 }

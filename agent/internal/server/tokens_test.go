@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
-	if _, _, err := NewToken(topology.New(), api.TokenRequest{}, time.Now()); api.CodeOf(err) != api.CodeNoLeader {
+	if _, _, err := NewToken(state.New(), api.TokenRequest{}, time.Now()); api.CodeOf(err) != api.CodeNoLeader {
 		t.Errorf("got %v, want an error that asks to try again", err)
 	}
 }
@@ -26,8 +27,8 @@ func TestMeshOfAnOlderReleaseAcceptsOnlyUnrestrictedJoinTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, res := topology.New().Apply(1, topology.Command{
-		Found: &topology.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")},
+	st, res := state.New().Apply(1, state.Command{
+		Found: &state.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")},
 	})
 	if res.Err != nil {
 		t.Fatal(res.Err)
@@ -40,8 +41,8 @@ func TestMeshOfAnOlderReleaseAcceptsOnlyUnrestrictedJoinTokens(t *testing.T) {
 		{api.TokenRequest{TTL: "1h"}, false}, {api.TokenRequest{Uses: 1}, false}, {api.TokenRequest{Host: "h2"}, false},
 		{api.TokenRequest{Role: "operator", Can: "read", TTL: "never"}, false},
 	} {
-		made, put, err := NewToken(state, c.req, time.Now())
-		above := topology.ThisRelease().CheckCommand(topology.Command{PutToken: &put}, 0)
+		made, put, err := NewToken(st, c.req, time.Now())
+		above := state.ThisRelease().CheckCommand(state.Command{PutToken: &put}, 0)
 		if err != nil || c.fits != (above == nil) || c.fits && made.Expires != nil {
 			t.Errorf("%+v: %v; expires %v; level: %v", c.req, err, made.Expires, above)
 		}
@@ -106,7 +107,7 @@ func TestRulesThatAffectOnlyOneAppAreToldApartFromWiderRules(t *testing.T) {
 		{"host", "restart", "web", false}, {"app:*", "stop", "", false}, {"app:web2", "stop", "", false}, {"unit:web", "restart", "", false},
 		{"", "restart", "sshd.service", false}, {"", "run", "/bin/true", false}, {"", "drain_self", "", false}, {"", "later", "", false},
 	} {
-		if got := topology.RuleAffectsOnlyApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
+		if got := state.RuleAffectsOnlyApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -29,17 +30,17 @@ type leaderView struct {
 
 // observedState returns the current state with the leader's observations of the hosts. A new leader first waits for the
 // hosts' reports, because the hosts would otherwise look lost.
-func (v *leaderView) observedState(ctx context.Context) (*topology.State, topology.Observations, error) {
+func (v *leaderView) observedState(ctx context.Context) (*state.State, state.Observations, error) {
 	for {
 		changed := v.reports.News()
-		state, err := v.raft.LinearizableState(ctx)
+		st, err := v.raft.LinearizableState(ctx)
 		if err != nil {
-			return nil, topology.Observations{}, err
+			return nil, state.Observations{}, err
 		}
-		obs := v.leader.Observations(state)
-		obs.Freeze = topology.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
+		obs := v.leader.Observations(st)
+		obs.Freeze = state.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
 		if obs.Settled {
-			return withDraft(ctx, state), obs, nil
+			return withDraft(ctx, st), obs, nil
 		}
 		select {
 		case <-ctx.Done():
@@ -90,7 +91,7 @@ func (v *leaderView) raftServers() []api.Peer {
 }
 
 // dataOfRemovedApps lists, for each host, the data of the apps that the given changes would delete.
-func (v *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.Change) (out []topology.AppData) {
+func (v *leaderView) dataOfRemovedApps(state *state.State, changes []intent.Change) (out []topology.AppData) {
 	gone := func(d topology.AppData) bool {
 		return slices.ContainsFunc(changes, func(c intent.Change) bool {
 			return c.Op == intent.OpRemove && c.Kind == intent.ChangeApp && c.Name == d.App
@@ -113,15 +114,15 @@ func (v *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.C
 
 // appDataOnHost lists the data of apps on a host. It includes volumes that the host has not
 // reported, because they are new or the host is off.
-func (v *leaderView) appDataOnHost(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
-	out := v.appDataFromHostReport(state, h, now)
-	for _, a := range state.Apps() {
+func (v *leaderView) appDataOnHost(st *state.State, h state.Host, now time.Time) []topology.AppData {
+	out := v.appDataFromHostReport(st, h, now)
+	for _, a := range st.Apps() {
 		if !a.KeepsData() {
 			continue
 		}
 		if i := slices.IndexFunc(out, func(d topology.AppData) bool { return d.App == a.Spec.Name }); i >= 0 {
 			out[i].Volume = true
-		} else if slices.ContainsFunc(a.Homes, func(home topology.Home) bool { return home.Host == h.Name }) {
+		} else if slices.ContainsFunc(a.Homes, func(home state.Home) bool { return home.Host == h.Name }) {
 			out = append(out, topology.AppData{App: a.Spec.Name, Host: h.Name, Bytes: -1, Volume: true})
 		}
 	}
@@ -130,7 +131,7 @@ func (v *leaderView) appDataOnHost(state *topology.State, h topology.Host, now t
 
 // appDataFromHostReport lists the data of apps on a host, from its last report. For an agent that reports no
 // sizes, it lists the apps that have copies there.
-func (v *leaderView) appDataFromHostReport(state *topology.State, h topology.Host, now time.Time) (out []topology.AppData) {
+func (v *leaderView) appDataFromHostReport(state *state.State, h state.Host, now time.Time) (out []topology.AppData) {
 	r, ok := v.reports.Of(h.Name, now).LastKnown()
 	if !ok || r.HostID != h.ID {
 		return nil
@@ -159,15 +160,15 @@ func (v *leaderView) appDataFromHostReport(state *topology.State, h topology.Hos
 
 // dataOutsideVolumes finds data that an app has written outside its volumes, and that a move or a lost host can cost. It
 // looks for modified config files, a large container layer, and a large STATE_DIR in an app that has no volumes.
-func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
-	a, ok := state.App(app)
+func (v *leaderView) dataOutsideVolumes(current *state.State, app string) (out []topology.AppData) {
+	a, ok := current.App(app)
 	stays := a.KeepsData() || a.Spec.PerHost
 	if !ok || stays && a.Spec.Run.Image == "" && len(a.Spec.Files) == 0 {
 		return nil
 	}
 
 	now, seen := time.Now(), map[string]bool{}
-	for _, p := range state.PlacementsOf(app) {
+	for _, p := range current.PlacementsOf(app) {
 		r, ok := v.reports.Of(p.Host, now).LastKnown()
 		if !ok || seen[p.Host] {
 			continue
@@ -180,7 +181,7 @@ func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 			if st.App == app && st.File != "" {
 				out = append(out, topology.AppData{App: app, Host: p.Host, File: st.File})
 			}
-			if st.App == app && !stays && st.Bytes >= topology.MuchData {
+			if st.App == app && !stays && st.Bytes >= state.MuchData {
 				out = append(out, topology.AppData{App: app, Host: p.Host, Bytes: st.Bytes, More: st.More})
 			}
 		}
@@ -190,7 +191,7 @@ func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 
 // dataLeftByPlan lists the data outside of volumes that a planned change puts at risk. It covers the copies that would move
 // and the apps that would be updated. An app's STATE_DIR is listed only if its host is lost.
-func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview, lost []string) (out []topology.AppData) {
+func (v *leaderView) dataLeftByPlan(state *state.State, p topology.Preview, lost []string) (out []topology.AppData) {
 	moves := p.Moves
 	if p.IfRemoved != nil {
 		moves = slices.Concat(moves, p.IfRemoved.Moves)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -119,17 +120,17 @@ func memberMaySendEvent(m gossip.Member, e events.Event) bool {
 // dropCopiesNotPlacedOn filters a worker's status response down to the copies that really are assigned to it. Without a
 // leader, "ganglion exec" and "ganglion cp" use these responses to locate a copy. A malicious worker could otherwise attract
 // such sessions by claiming copies of other hosts.
-func dropCopiesNotPlacedOn(state *topology.State, host string, answer []topology.AppStatus) []topology.AppStatus {
+func dropCopiesNotPlacedOn(current *state.State, host string, answer []topology.AppStatus) []topology.AppStatus {
 	for i, st := range answer {
 		answer[i].Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool {
 			var key topology.CopyKey
-			return key.UnmarshalText([]byte(c.ID)) != nil || key.App != st.App || !topology.MayRun(state, host, key)
+			return key.UnmarshalText([]byte(c.ID)) != nil || key.App != st.App || !state.MayRun(current, host, key)
 		})
 	}
 	return slices.DeleteFunc(answer, func(st topology.AppStatus) bool { return len(st.Copies) == 0 })
 }
 
 // allOthersAreWorkers reports whether all hosts of the mesh except the named one are workers.
-func allOthersAreWorkers(state *topology.State, name string) bool {
-	return !slices.ContainsFunc(state.Hosts(), func(h topology.Host) bool { return h.Name != name && !h.Worker })
+func allOthersAreWorkers(st *state.State, name string) bool {
+	return !slices.ContainsFunc(st.Hosts(), func(h state.Host) bool { return h.Name != name && !h.Worker })
 }

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -30,8 +30,8 @@ const recheckEvery = 5 * time.Second
 // Config configures a Guard.
 type Config struct {
 	Host     string
-	Allowed  topology.HostPaths
-	Settings *topology.SettingsReport // where the host's settings come from; used to word the advice in a refusal
+	Allowed  state.HostPaths
+	Settings *state.SettingsReport // where the host's settings come from; used to word the advice in a refusal
 	// Closed lists the agent's directories, which no copy may see. If a directory has a non-zero mode and is missing, it is
 	// created with that mode so that it can be hidden. Otherwise it would become visible to the copy if it were created
 	// later.
@@ -48,7 +48,7 @@ type Guard struct {
 
 	mu           sync.Mutex
 	pathsToCheck []string
-	found        []topology.HostPath
+	found        []state.HostPath
 }
 
 // New returns a Guard. It reports nothing before Run.
@@ -65,7 +65,7 @@ func (g *Guard) SetPathsToCheck(paths []string) {
 }
 
 // Report returns the result of the last check. It never waits for a file system.
-func (g *Guard) Report() []topology.HostPath {
+func (g *Guard) Report() []state.HostPath {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.found
@@ -85,7 +85,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		g.mu.Lock()
 		asked := g.pathsToCheck
 		g.mu.Unlock()
-		var found []topology.HostPath
+		var found []state.HostPath
 		if recheck = nil; len(asked) > 0 {
 			rules := g.resolveRules()
 			for _, path := range asked {
@@ -110,7 +110,7 @@ func (g *Guard) Run(ctx context.Context) error {
 func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	rules := g.resolveRules()
 	p, real := rules.inspect(m.Host)
-	paths := topology.HostPathsObs{Allowed: g.cfg.Allowed, Found: []topology.HostPath{p}, Settings: g.cfg.Settings}
+	paths := state.HostPathsObs{Allowed: g.cfg.Allowed, Found: []state.HostPath{p}, Settings: g.cfg.Settings}
 	if why := paths.Refuses(g.cfg.Host, map[string]intent.Mount{"": m}); why.Text != "" {
 		return b, false, errors.New(why.Sentence())
 	}
@@ -143,7 +143,7 @@ func (r resolvedRules) dirsToHide(resolvedPath string) (below []string, err erro
 
 // resolvedRules is the Guard's configuration with its symbolic links resolved.
 type resolvedRules struct {
-	declared, resolved topology.HostPaths
+	declared, resolved state.HostPaths
 	forbidden          []string               // paths that may not be mounted, nor anything below them
 	hidden             map[string]fs.FileMode // directories to hide in any mount that contains them
 }
@@ -152,12 +152,12 @@ type resolvedRules struct {
 // copy can change, because such a link could lead anywhere.
 func (g *Guard) resolveRules() resolvedRules {
 	r := resolvedRules{declared: g.cfg.Allowed.WithDefaults(), hidden: map[string]fs.FileMode{}}
-	var all topology.HostPaths
+	var all state.HostPaths
 	var links [][]string
 	for _, entry := range r.declared {
-		path, readOnly := topology.SplitHostPath(entry)
+		path, readOnly := state.SplitHostPath(entry)
 		real, through, _ := resolveLinks(path) // ignore the error: an allowed path need not exist yet
-		all, links = append(all, topology.JoinHostPath(real, readOnly)), append(links, through)
+		all, links = append(all, state.JoinHostPath(real, readOnly)), append(links, through)
 	}
 
 	for i, entry := range all {
@@ -183,14 +183,14 @@ func (g *Guard) resolveRules() resolvedRules {
 
 // inspectPathForScheduler inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
 // directory is empty.
-func (r resolvedRules) inspectPathForScheduler(path string) topology.HostPath {
+func (r resolvedRules) inspectPathForScheduler(path string) state.HostPath {
 	p, real := r.inspect(path)
 	switch {
-	case real == "" && topology.IsDevice(path):
+	case real == "" && state.IsDevice(path):
 		target, _, err := resolveLinks(path)
 		// This path is not on the allow-list, so reveal that it is missing only if it resolves to a device path. Otherwise a
 		// symbolic link could be used to probe for arbitrary files.
-		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target)
+		p.Missing = errors.Is(err, fs.ErrNotExist) && state.IsDevice(target)
 	case p.Readable && !p.Missing && !p.Agents:
 		p.Empty, p.Storage = isEmptyDir(real), storageOf(real)
 	}
@@ -209,7 +209,7 @@ func isEmptyDir(path string) bool {
 }
 
 // inspect describes a path for the leader, and returns it with its symbolic links resolved.
-func (r resolvedRules) inspect(path string) (p topology.HostPath, resolvedPath string) {
+func (r resolvedRules) inspect(path string) (p state.HostPath, resolvedPath string) {
 	if p.Path = path; !r.declared.Allows(path, true) { // so that nobody learns about paths that are not allowed
 		return p, ""
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -34,7 +34,7 @@ func TestBindChecksAndResolvesMounts(t *testing.T) {
 		"srv/swapped>@/private", "photos>disk/photos", "agent>var/agent")
 	g := New(Config{
 		Host:    "h1",
-		Allowed: topology.HostPaths{top + "/srv/", top + "/media:ro", top + "/photos", top + "/srv/swapped", top + "/var"},
+		Allowed: state.HostPaths{top + "/srv/", top + "/media:ro", top + "/photos", top + "/srv/swapped", top + "/var"},
 		Closed:  map[string]fs.FileMode{top + "/agent": 0, top + "/var/later": 0o700, top + "/var/never": 0},
 		Socket:  top + "/var/run/agent.sock",
 	})
@@ -75,8 +75,8 @@ func TestBindChecksAndResolvesMounts(t *testing.T) {
 
 func TestDescribeReportsEmptyAndMissingPaths(t *testing.T) {
 	top := tree(t, "srv/empty", "srv/disk/lost+found", "srv/photos/2020", "private")
-	rules := New(Config{Allowed: topology.HostPaths{top + "/srv"}}).resolveRules()
-	for path, want := range map[string]topology.HostPath{
+	rules := New(Config{Allowed: state.HostPaths{top + "/srv"}}).resolveRules()
+	for path, want := range map[string]state.HostPath{
 		top + "/srv/empty": {Empty: true}, top + "/srv/disk": {Empty: true}, top + "/srv/photos": {}, top + "/srv/absent": {Missing: true},
 		top + "/private": {}, top + "/absent": {}, "/dev/null": {}, "/dev/no-such-device": {Missing: true},
 	} {

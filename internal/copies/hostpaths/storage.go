@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // The types of statfs(2) that package unix lacks.
@@ -16,27 +16,27 @@ const (
 )
 
 // storageOf returns where the writes to a path end up. The path has no symbolic links.
-func storageOf(path string) topology.Storage {
+func storageOf(path string) state.Storage {
 	info, err := os.Stat(path)
-	if topology.IsDevice(path+"/") || err == nil && !info.IsDir() && !info.Mode().IsRegular() {
-		return topology.StorageNone
+	if state.IsDevice(path+"/") || err == nil && !info.IsDir() && !info.Mode().IsRegular() {
+		return state.StorageNone
 	}
 	var fs unix.Statfs_t
 	if unix.Statfs(path, &fs) != nil {
-		return topology.StorageLocal
+		return state.StorageLocal
 	}
 	return storageOfFileSystem(uint32(fs.Type))
 }
 
 // storageOfFileSystem classifies a type of statfs(2). FUSE counts as local, because its type does not say who serves it.
-func storageOfFileSystem(magic uint32) topology.Storage {
+func storageOfFileSystem(magic uint32) state.Storage {
 	switch magic {
 	case unix.NFS_SUPER_MAGIC, unix.SMB_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC,
 		unix.AFS_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.OCFS2_SUPER_MAGIC, gfs2Magic, gpfsMagic, lustreMagic:
-		return topology.StorageNetwork
+		return state.StorageNetwork
 	case unix.PROC_SUPER_MAGIC, unix.SYSFS_MAGIC, unix.CGROUP_SUPER_MAGIC, unix.CGROUP2_SUPER_MAGIC, unix.DEBUGFS_MAGIC,
 		unix.TRACEFS_MAGIC, unix.BPF_FS_MAGIC:
-		return topology.StorageNone
+		return state.StorageNone
 	}
-	return topology.StorageLocal
+	return state.StorageLocal
 }

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 func TestOnlyFilesOnALocalDiskCountAsLocalStorage(t *testing.T) {
@@ -21,16 +21,16 @@ func TestOnlyFilesOnALocalDiskCountAsLocalStorage(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for path, want := range map[string]topology.Storage{
-		".": topology.StorageLocal, "file": topology.StorageLocal,
-		"socket": topology.StorageNone, "/dev": topology.StorageNone, "/dev/null": topology.StorageNone, "/proc/self": topology.StorageNone,
+	for path, want := range map[string]state.Storage{
+		".": state.StorageLocal, "file": state.StorageLocal,
+		"socket": state.StorageNone, "/dev": state.StorageNone, "/dev/null": state.StorageNone, "/proc/self": state.StorageNone,
 	} {
 		if got := storageOf(path); got != want {
 			t.Errorf("%s has the storage %q, want %q", path, got, want)
 		}
 	}
-	for magic, want := range map[uint32]topology.Storage{
-		unix.NFS_SUPER_MAGIC: topology.StorageNetwork, unix.SMB2_SUPER_MAGIC: topology.StorageNetwork, unix.FUSE_SUPER_MAGIC: topology.StorageLocal,
+	for magic, want := range map[uint32]state.Storage{
+		unix.NFS_SUPER_MAGIC: state.StorageNetwork, unix.SMB2_SUPER_MAGIC: state.StorageNetwork, unix.FUSE_SUPER_MAGIC: state.StorageLocal,
 	} {
 		if got := storageOfFileSystem(magic); got != want {
 			t.Errorf("a file system of type %#x has the storage %q, want %q", magic, got, want)

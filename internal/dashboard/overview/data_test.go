@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -48,7 +49,7 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 		"an unfinished mirror":    {"h4", nil, ""},
 		"both mirrors":            {"h2 h3", nil, "Hosts h3 and h2 hold the only mirrors of db/0."},
 		"the other holder is off": {"h2", func(_ *topology.CopyData, p *topology.Preview) {
-			p.Capacity = []topology.Capacity{{Host: "h3", State: topology.CapacityLost}}
+			p.Capacity = []topology.Capacity{{Host: "h3", State: state.CapacityLost}}
 		}, "Host h2 holds the only mirror of db/0."},
 		"on_loss": {"h1", func(_ *topology.CopyData, p *topology.Preview) {
 			p.Moves = []topology.Move{{Copy: topology.CopyKey{App: "db"}, From: "h1", To: "h4"}}

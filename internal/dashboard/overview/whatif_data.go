@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -33,7 +34,7 @@ type DataLoss struct {
 func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]PredictedCopyOutcome, now time.Time) []DataLoss {
 	unavailableHosts := slices.Clone(lost)
 	for _, h := range p.Capacity {
-		if h.State == topology.CapacityLost {
+		if h.State == state.CapacityLost {
 			unavailableHosts = append(unavailableHosts, h.Host)
 		}
 	}
@@ -80,7 +81,7 @@ func mirrorsAfterHostLoss(d topology.CopyData, failingHosts, unavailableHosts []
 func startFromMirrorCommand(p topology.Preview, id, holder string) string {
 	host := cmp.Or(p.RecoverOn[id], holder)
 	move := phrase.FormatCommand("move", id, host, "--from-mirror")
-	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
+	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == state.CapacityDrain }) {
 		return phrase.FormatCommand("undrain", host) + " && " + move
 	}
 	return move
@@ -103,7 +104,7 @@ func describeDataHostLoss(
 	d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time,
 ) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
-	known := topology.Remedies{
+	known := state.Remedies{
 		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
 		Backup: !l.Backup.IsZero() && !d.Backup.Overwrites, BackupTaken: l.Backup,
 	}
@@ -136,7 +137,7 @@ func describeDataHostLoss(
 	switch {
 	case d.Backup != nil && d.Backup.Overwrites:
 	case known.Backup:
-		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
+		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + state.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
 		l.Command = phrase.FormatCommand("backup", "restore", d.Copy)
 	case d.Backup != nil:
 		l.Text += " No backup of it in " + d.Backup.Target + " is known."

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -12,8 +13,8 @@ import (
 
 func TestStateChangeSchedulesAMeshBackup(t *testing.T) {
 	w, done := targetWorld(t), time.Unix(1e9, 0)
-	w.Must(topology.Command{
-		RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)},
+	w.Must(state.Command{
+		RecordChore: &state.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)},
 	})
 	var c meshChangeTracker
 	due := func(what string, now, want time.Duration) { // after the last backup; 0: never
@@ -39,23 +40,23 @@ func TestStateChangeSchedulesAMeshBackup(t *testing.T) {
 
 func TestStateDigestForBackupsIgnoresTheOutputOfLivePrograms(t *testing.T) {
 	w := targetWorld(t)
-	changes := func(what string, want bool, c topology.Command) {
+	changes := func(what string, want bool, c state.Command) {
 		t.Helper()
 		before := stateDigest(w.State)
 		if w.Must(c); (stateDigest(w.State) != before) != want {
 			t.Errorf("%s: want a change of the digest: %v", what, want)
 		}
 	}
-	output := func(count int) topology.Command {
+	output := func(count int) state.Command {
 		p, _ := w.State.Program("shop")
 		in := intent.Intents{Apps: []intent.App{statetest.NewApp("web", count)}}.Normalize()
-		return topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: in, Live: &topology.LiveStep{After: p.Modified}}}
+		return state.Command{PutIntents: &state.PutIntents{Set: "shop", Intents: in, Live: &state.LiveStep{After: p.Modified}}}
 	}
-	changes("a new value of a secret", true, topology.Command{
-		PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")})),
+	changes("a new value of a secret", true, state.Command{
+		PutSecret: new(state.NewPutSecret(w.State, "pw", state.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")})),
 	})
-	changes("a setting", true, topology.Command{Boundaries: &topology.Boundaries{Workers: topology.BoundaryOptIn}})
-	changes("a new program", true, topology.Command{PutProgram: &topology.PutProgram{Spec: topology.ProgramSpec{
+	changes("a setting", true, state.Command{Boundaries: &topology.Boundaries{Workers: topology.BoundaryOptIn}})
+	changes("a new program", true, state.Command{PutProgram: &state.PutProgram{Spec: state.ProgramSpec{
 		Set: "shop", Binaries: map[string]string{"amd64": "sha256:" + strings.Repeat("a", 64)}, Limits: intent.LiveLimits{}.WithDefaults(),
 	}}})
 	changes("its first output", false, output(1))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -80,7 +81,7 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 // checkLastBackups returns an error if backups have vanished from the repository. For each copy, the snapshots must include
 // the last backup that its host reported, or a newer one. A newer one does not count if it is dated in the future. If the
 // mesh's own state was ever backed up here, at least one snapshot of it must exist.
-func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, snapshots []restic.Snapshot, now time.Time) error {
+func checkLastBackups(state *state.State, target string, reported map[topology.CopyKey]time.Time, snapshots []restic.Snapshot, now time.Time) error {
 	saved := map[string][]time.Time{}
 	for _, s := range snapshots {
 		if s.Mesh == state.MeshName() && !isFromUnrelatedMesh(state, s) {

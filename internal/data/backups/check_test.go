@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
 func TestRepositoryCheckFailsIfTheLatestBackupIsMissing(t *testing.T) {
 	w := targetWorld(t)
-	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: 1}})
+	w.Must(state.Command{RecordChore: &state.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: 1}})
 	db := func(at int) restic.Snapshot { return snapshotOf(w.State, "main", "db/0", at) }
 	mesh, foreign := snapshotOf(w.State, "main", restic.MeshSubject, 1), db(20)
 	foreign.MeshID = "other"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -38,7 +39,7 @@ func (mgr *Manager) RunWhileLeader(ctx context.Context, node *consensus.Node) {
 		}
 	}
 
-	mgr.syncWorkers(ctx, node, topology.New(), &running)
+	mgr.syncWorkers(ctx, node, state.New(), &running)
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	clear(mgr.requests)
@@ -46,7 +47,7 @@ func (mgr *Manager) RunWhileLeader(ctx context.Context, node *consensus.Node) {
 }
 
 // syncWorkers starts a worker for each target, and stops the workers of repositories that are no longer declared.
-func (mgr *Manager) syncWorkers(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+func (mgr *Manager) syncWorkers(ctx context.Context, node *consensus.Node, state *state.State, running *sync.WaitGroup) {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	for name, w := range mgr.workers {
@@ -103,25 +104,25 @@ const (
 
 // RequestRepositoryCheck queues an integrity check of a backup repository, and does not wait for it. It returns the task's status, with the
 // results of the previous run. The task shows as running until its result is recorded or this host loses leadership.
-func (mgr *Manager) RequestRepositoryCheck(state *topology.State, target string) (api.BackupChore, error) {
+func (mgr *Manager) RequestRepositoryCheck(state *state.State, target string) (api.BackupChore, error) {
 	return mgr.queueRepositoryCheck(state, "check", target, runNow)
 }
 
 // RequestFullRepositoryCheck is like RequestRepositoryCheck, but the check reads all data of the repository instead of one part.
-func (mgr *Manager) RequestFullRepositoryCheck(state *topology.State, target string) (api.BackupChore, error) {
+func (mgr *Manager) RequestFullRepositoryCheck(state *state.State, target string) (api.BackupChore, error) {
 	return mgr.queueRepositoryCheck(state, "check", target, checkAllData)
 }
 
 // RequestRepositoryInit is like RequestRepositoryCheck, but first initialises the target's repository if it is missing, or accepts a different repository in
 // its place.
-func (mgr *Manager) RequestRepositoryInit(state *topology.State, target string) (api.BackupChore, error) {
+func (mgr *Manager) RequestRepositoryInit(state *state.State, target string) (api.BackupChore, error) {
 	return mgr.queueRepositoryCheck(state, "initialise", target, initRepository)
 }
 
-func (mgr *Manager) queueRepositoryCheck(state *topology.State, verb, target string, r maintenanceRequest) (api.BackupChore, error) {
-	t, ok := state.BackupTarget(target)
+func (mgr *Manager) queueRepositoryCheck(st *state.State, verb, target string, r maintenanceRequest) (api.BackupChore, error) {
+	t, ok := st.BackupTarget(target)
 	if !ok {
-		return api.BackupChore{}, mesh.Rejection(topology.UnknownBackupTarget(verb, target))
+		return api.BackupChore{}, mesh.Rejection(state.UnknownBackupTarget(verb, target))
 	}
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
@@ -217,7 +218,7 @@ func (w *targetWorker) wait(ctx context.Context, changed <-chan struct{}, limit 
 
 // runMaintenanceChore runs one maintenance task: a repository check or a backup of the mesh's state. With an empty kind, it only
 // records the repository's id.
-func (w *targetWorker) runMaintenanceChore(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested maintenanceRequest) error {
+func (w *targetWorker) runMaintenanceChore(ctx context.Context, t state.BackupTarget, kind topology.ChoreKind, requested maintenanceRequest) error {
 	repo, err := w.manager.openRepository(ctx, w.node.State(), t)
 	if err == nil {
 		repo, err = w.ensureRepositoryID(ctx, t, repo, requested == initRepository)
@@ -244,14 +245,14 @@ func (w *targetWorker) recordMaintenanceResult(ctx context.Context, kind topolog
 	if ctx.Err() != nil {
 		return
 	}
-	outcome := topology.RecordChore{Target: w.target, Repository: w.repository, Kind: kind, At: time.Now().Unix()}
+	outcome := state.RecordChore{Target: w.target, Repository: w.repository, Kind: kind, At: time.Now().Unix()}
 	if failure != nil {
 		outcome.Why = failure.Error()
 		w.manager.cfg.Logger.Warn("a chore of a backup target has failed", "target", w.target, "chore", kind, "error", failure)
 	} else if kind == topology.ChoreMesh {
 		outcome.Saved = w.changes.savedDigest
 	}
-	res, err := w.node.Apply(ctx, topology.Command{RecordChore: &outcome})
+	res, err := w.node.Apply(ctx, state.Command{RecordChore: &outcome})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -32,7 +32,7 @@ type FilesRequest struct {
 
 // ReadFiles writes files of a backup, or their list, to w. It returns the number of pipes and devices that it has left out
 // of the files.
-func (mgr *Manager) ReadFiles(ctx context.Context, state *topology.State, req FilesRequest, w io.Writer) (skipped int, err error) {
+func (mgr *Manager) ReadFiles(ctx context.Context, state *state.State, req FilesRequest, w io.Writer) (skipped int, err error) {
 	queued := !mgr.reads.tryAcquire()
 	if req.Accepted != nil {
 		req.Accepted(queued)
@@ -50,7 +50,7 @@ func (mgr *Manager) ReadFiles(ctx context.Context, state *topology.State, req Fi
 	return skipped, err
 }
 
-func (mgr *Manager) readFiles(ctx context.Context, state *topology.State, req FilesRequest, w io.Writer) (skipped int, err error) {
+func (mgr *Manager) readFiles(ctx context.Context, state *state.State, req FilesRequest, w io.Writer) (skipped int, err error) {
 	b := req.Backup
 	target, _ := state.BackupTarget(b.Target)
 	repo, err := mgr.openRepository(ctx, state, target)

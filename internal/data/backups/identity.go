@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
@@ -15,14 +15,14 @@ func expectedRepositoryIdentity(target, id string) *restic.ExpectedRepository {
 
 // needsRepositoryID reports whether the id of a target's repository should be recorded now. Earlier releases did not record
 // it. It is filled in once the repository is healthy and the mesh level supports it.
-func needsRepositoryID(state *topology.State, t topology.BackupTarget) bool {
-	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.FeatureLevel() >= topology.LineageLevel
+func needsRepositoryID(st *state.State, t state.BackupTarget) bool {
+	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && st.FeatureLevel() >= state.LineageLevel
 }
 
 // ensureRepositoryID records the id of a target's restic repository, so that a lost or swapped repository is noticed later.
 // For a new target, it first creates the repository if necessary. For a known target, a missing repository is an error. With
 // reinit, a known target is treated like a new one.
-func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.BackupTarget, repo restic.Repository, reinit bool) (restic.Repository, error) {
+func (w *targetWorker) ensureRepositoryID(ctx context.Context, t state.BackupTarget, repo restic.Repository, reinit bool) (restic.Repository, error) {
 	if t.RepositoryID != "" && !reinit {
 		return repo, nil
 	}
@@ -35,11 +35,11 @@ func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.Backup
 
 	id, err := repo.Identify(ctx)
 	repo.Known = expectedRepositoryIdentity(w.target, id)
-	if err != nil || id == t.RepositoryID || w.node.State().FeatureLevel() < topology.LineageLevel {
+	if err != nil || id == t.RepositoryID || w.node.State().FeatureLevel() < state.LineageLevel {
 		return repo, err
 	}
 
-	res, err := w.node.Apply(ctx, topology.Command{RecordRepository: &topology.SetBackupRepositoryID{Target: w.target, Repository: w.repository, ID: id}})
+	res, err := w.node.Apply(ctx, state.Command{RecordRepository: &state.SetBackupRepositoryID{Target: w.target, Repository: w.repository, ID: id}})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}

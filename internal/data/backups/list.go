@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -20,17 +21,17 @@ const listTimeout = 35 * time.Second
 
 // List reads the backups from the repositories. A target that cannot be read has an Error in the result. Only an unknown
 // target fails the call, with an API error.
-func (mgr *Manager) List(ctx context.Context, state *topology.State, q api.BackupQuery) (api.Backups, error) {
-	if _, ok := state.BackupTarget(q.Target); q.Target != "" && !ok {
-		return api.Backups{}, mesh.Rejection(topology.UnknownBackupTarget("read", q.Target))
+func (mgr *Manager) List(ctx context.Context, st *state.State, q api.BackupQuery) (api.Backups, error) {
+	if _, ok := st.BackupTarget(q.Target); q.Target != "" && !ok {
+		return api.Backups{}, mesh.Rejection(state.UnknownBackupTarget("read", q.Target))
 	}
 	if q.Mesh == "" {
-		q.Mesh = state.MeshName()
+		q.Mesh = st.MeshName()
 	}
 
 	out := api.Backups{Targets: []api.BackupTarget{}, Backups: []api.Backup{}}
 	chores := mgr.MaintenanceStatus()
-	for _, t := range state.BackupTargets() {
+	for _, t := range st.BackupTargets() {
 		if q.Target == "" || q.Target == t.Spec.Name {
 			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: maintenanceChoresForTarget(chores, t.Spec.Name)})
 		}
@@ -41,11 +42,11 @@ func (mgr *Manager) List(ctx context.Context, state *topology.State, q api.Backu
 	for i := range out.Targets {
 		reading.Go(func() {
 			t := &out.Targets[i]
-			list, err := mgr.listSnapshots(ctx, state, t.Name)
+			list, err := mgr.listSnapshots(ctx, st, t.Name)
 			if err != nil {
 				t.Error = err.Error()
 			}
-			found[i], t.OtherMeshes = selectBackups(state, t.Name, list, q)
+			found[i], t.OtherMeshes = selectBackups(st, t.Name, list, q)
 		})
 	}
 	reading.Wait()
@@ -55,7 +56,7 @@ func (mgr *Manager) List(ctx context.Context, state *topology.State, q api.Backu
 	return out, nil
 }
 
-func (mgr *Manager) listSnapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
+func (mgr *Manager) listSnapshots(ctx context.Context, state *state.State, target string) ([]restic.Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("no answer within %v; check the address, the network and the leader's load", listTimeout))
 	defer cancel()
 	select {
@@ -73,7 +74,7 @@ func (mgr *Manager) listSnapshots(ctx context.Context, state *topology.State, ta
 }
 
 // selectBackups returns the backups that a query selects, and the names of the other meshes that have matching backups.
-func selectBackups(state *topology.State, target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
+func selectBackups(state *state.State, target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
 	removes := map[string]bool{}
 	if t, _ := state.BackupTarget(target); !t.Spec.AppendOnly {
 		for _, s := range expiredSnapshots(state, target, list, time.Now()) {
@@ -97,17 +98,17 @@ func selectBackups(state *topology.State, target string, list []restic.Snapshot,
 	return backups, slices.Compact(others)
 }
 
-func snapshotsToBackups(state *topology.State, target string, list []restic.Snapshot) (backups []api.Backup) {
+func snapshotsToBackups(st *state.State, target string, list []restic.Snapshot) (backups []api.Backup) {
 	for _, s := range list {
 		b := api.Backup{
 			Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, OnDisk: s.OnDisk, Dump: s.Dump,
-			Lineage: topology.ParseLineage(s.Lineage), MeshID: s.MeshID, Volumes: topology.DirSet(s.Volumes), Foreign: isFromUnrelatedMesh(state, s),
+			Lineage: topology.ParseLineage(s.Lineage), MeshID: s.MeshID, Volumes: topology.DirSet(s.Volumes), Foreign: isFromUnrelatedMesh(st, s),
 		}
 		if s.Name == restic.MeshSubject {
 			b.Copy = ""
 		}
 		name, _, _ := strings.Cut(b.Copy, "/")
-		app, _ := state.App(name)
+		app, _ := st.App(name)
 		b.ProofFailed = slices.Contains(app.FailedBackups, b.ID)
 		backups = append(backups, b)
 	}

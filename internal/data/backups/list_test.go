@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
@@ -22,7 +23,7 @@ func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 		{Mesh: "ours", Of: "mesh"}: "4[]",
 		{Mesh: "old"}:              "5[ours]",
 	} {
-		backups, others := selectBackups(topology.New(), "t", list, q)
+		backups, others := selectBackups(state.New(), "t", list, q)
 		got := ""
 		for _, b := range backups {
 			got += b.ID

@@ -7,7 +7,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
@@ -25,11 +25,11 @@ const (
 type Config struct {
 	Raft *mesh.LocalRaftServer
 	// Observe returns the reports of the hosts.
-	Observe func(*topology.State) topology.Observations
+	Observe func(*state.State) state.Observations
 	// Secret decrypts a value of a secret.
-	Secret func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
+	Secret func(ctx context.Context, state *state.State, name string, version int) ([]byte, error)
 	// Snapshot returns the mesh's snapshot with its keys.
-	Snapshot  func(context.Context) (topology.Backup, error)
+	Snapshot  func(context.Context) (state.Backup, error)
 	Artifacts *artifact.Store
 	Packages  *packages.Manager
 
@@ -67,12 +67,12 @@ func New(cfg Config) *Manager {
 }
 
 // openRepository returns the repository of t, with the credentials that it has in state.
-func (mgr *Manager) openRepository(ctx context.Context, state *topology.State, t topology.BackupTarget) (restic.Repository, error) {
-	o, _ := topology.BackupTargetSettings(state, t.Spec.Name)
+func (mgr *Manager) openRepository(ctx context.Context, st *state.State, t state.BackupTarget) (restic.Repository, error) {
+	o, _ := state.BackupTargetSettings(st, t.Spec.Name)
 	if o.Spec.Repository != t.Spec.Repository {
 		return restic.Repository{}, fmt.Errorf("open backup target %s: it has changed meanwhile; try again", t.Spec.Name)
 	}
-	return Repository(o, func(name string, version int) ([]byte, error) { return mgr.cfg.Secret(ctx, state, name, version) }, mgr.cfg.CacheDir)
+	return Repository(o, func(name string, version int) ([]byte, error) { return mgr.cfg.Secret(ctx, st, name, version) }, mgr.cfg.CacheDir)
 }
 
 // RepositoriesOfVoter returns the repositories of all backup targets whose secrets this host can decrypt. It returns none

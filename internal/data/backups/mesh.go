@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -59,7 +59,7 @@ func (mgr *Manager) backUpMesh(ctx context.Context, repo restic.Repository, unsc
 }
 
 // stageSnapshot writes the mesh's snapshot into a new private directory, for restic to read.
-func (mgr *Manager) stageSnapshot(b topology.Backup) (dir string, err error) {
+func (mgr *Manager) stageSnapshot(b state.Backup) (dir string, err error) {
 	if err := os.MkdirAll(mgr.cfg.StagingDir, 0o700); err != nil {
 		return "", err
 	}
@@ -78,25 +78,25 @@ func (mgr *Manager) stageSnapshot(b topology.Backup) (dir string, err error) {
 
 // packagesInUse returns the packages that a backup of the mesh must contain: those of apps, pushed images and user programs
 // that run on the leader. It leaves out old versions that only a manual rollback would need.
-func packagesInUse(state *topology.State) map[artifact.Digest]topology.Package {
-	all := state.AlwaysRetainedPackages()
-	for _, app := range state.Apps() {
+func packagesInUse(st *state.State) map[artifact.Digest]state.Package {
+	all := st.AlwaysRetainedPackages()
+	for _, app := range st.Apps() {
 		all = append(all, app.Packages()...)
 	}
-	inUse := map[artifact.Digest]topology.Package{}
+	inUse := map[artifact.Digest]state.Package{}
 	for _, p := range all {
 		if ref, ok, err := packages.RefOf(p.Run()); ok && err == nil {
 			inUse[ref.Digest] = p
 		}
 	}
-	for _, p := range topology.RollbackOnlyPackages(state, topology.Observations{}) {
+	for _, p := range state.RollbackOnlyPackages(st, state.Observations{}) {
 		delete(inUse, artifact.Digest(p.Digest))
 	}
 	return inUse
 }
 
 // stagePackage fetches a package if this host lacks it, and links it to path.
-func (mgr *Manager) stagePackage(ctx context.Context, p topology.Package, d artifact.Digest, path string) error {
+func (mgr *Manager) stagePackage(ctx context.Context, p state.Package, d artifact.Digest, path string) error {
 	for {
 		changed := mgr.cfg.Packages.Changed()
 		st := mgr.cfg.Packages.EnsureDownloaded(p.Run())

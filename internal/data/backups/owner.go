@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
@@ -12,7 +13,7 @@ import (
 // prunableMeshIDs returns the mesh ids whose backups this mesh may remove: its own, and those of the meshes that it was recovered
 // from. A former mesh is excluded if it has made a backup since, because it is then still running, as during a recovery
 // drill.
-func prunableMeshIDs(state *topology.State, list []restic.Snapshot) map[string]bool {
+func prunableMeshIDs(state *state.State, list []restic.Snapshot) map[string]bool {
 	prunable := map[string]bool{state.MeshID(): true}
 	for _, former := range state.MeshesRestoredFrom() {
 		prunable[former.ID] = !slices.ContainsFunc(list, func(s restic.Snapshot) bool {
@@ -24,9 +25,9 @@ func prunableMeshIDs(state *topology.State, list []restic.Snapshot) map[string]b
 
 // isFromUnrelatedMesh reports whether a snapshot certainly belongs to a mesh that is neither this one nor one that it was recovered
 // from.
-func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
-	former := slices.ContainsFunc(state.MeshesRestoredFrom(), func(m topology.FormerMesh) bool { return m.ID == s.MeshID })
-	return s.MeshID != "" && s.MeshID != state.MeshID() && !former
+func isFromUnrelatedMesh(st *state.State, s restic.Snapshot) bool {
+	former := slices.ContainsFunc(st.MeshesRestoredFrom(), func(m state.FormerMesh) bool { return m.ID == s.MeshID })
+	return s.MeshID != "" && s.MeshID != st.MeshID() && !former
 }
 
 // ownSnapshots filters out the snapshots that another mesh may have made in the same repository. All given snapshots must be
@@ -34,7 +35,7 @@ func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
 //
 // Snapshots from earlier releases do not say which mesh made them. They count as this mesh's only under two conditions. Each
 // must be an earlier state of this mesh's data, and none of the given snapshots may carry another mesh's id.
-func ownSnapshots(state *topology.State, ownMeshIDs map[string]bool, series []restic.Snapshot) []restic.Snapshot {
+func ownSnapshots(state *state.State, ownMeshIDs map[string]bool, series []restic.Snapshot) []restic.Snapshot {
 	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !ownMeshIDs[s.MeshID] })
 	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).AtEndOfBranch()}
 	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", tagged), time.Time{}) {
@@ -54,7 +55,7 @@ func ownSnapshots(state *topology.State, ownMeshIDs map[string]bool, series []re
 }
 
 // currentDataLineage returns the lineage of a copy such as "db/0", or "" if this mesh has no such copy.
-func currentDataLineage(state *topology.State, copyID string) topology.Lineage {
+func currentDataLineage(state *state.State, copyID string) topology.Lineage {
 	var key topology.CopyKey
 	if key.UnmarshalText([]byte(copyID)) != nil {
 		return ""

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
 // Repository builds the restic configuration for a backup target. It calls readSecret for the target's password and storage
 // credentials.
-func Repository(target topology.TargetOrder, readSecret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
+func Repository(target state.TargetOrder, readSecret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
 	values := map[string]string{}
 	for _, ref := range target.Secrets {
 		value, err := readSecret(ref.Name, ref.Version)

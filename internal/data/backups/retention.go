@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
@@ -18,7 +19,7 @@ type seriesKey struct {
 
 // expiredSnapshots returns the snapshots that this mesh's retention policies no longer keep, oldest first. Snapshots without
 // a policy never expire. That is the case if their app was deleted, or now backs up to another target.
-func expiredSnapshots(state *topology.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
+func expiredSnapshots(state *state.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
 	all := map[seriesKey][]restic.Snapshot{}
 	for _, s := range list {
 		key := seriesKey{s.BackupSource, topology.Lineage(s.Lineage).FirstBranchID(), s.Extra}
@@ -46,7 +47,7 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 // expiredInSeries applies a retention policy to snapshots of the same data, and returns those to delete. A restore of an old
 // backup makes the data's lineage branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
 // are also kept, and do not count against the policy.
-func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series []restic.Snapshot, now time.Time) []restic.Snapshot {
+func expiredInSeries(state *state.State, keep restic.RetentionPolicy, series []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
 	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", series), horizon) {
 		stays[b.ID] = true
@@ -57,10 +58,10 @@ func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series 
 
 // exceptProved takes the last backup that has passed its proof out of the expired snapshots of a copy's series. While a proof
 // runs it also takes out all later ones, because that proof may make any of them the last to have passed.
-func exceptProved(state *topology.State, key topology.CopyKey, expired, series []restic.Snapshot) []restic.Snapshot {
-	app, _ := state.App(key.App)
+func exceptProved(st *state.State, key topology.CopyKey, expired, series []restic.Snapshot) []restic.Snapshot {
+	app, _ := st.App(key.App)
 	proved := app.BackupVerification(key.N).Passed.Snapshot
-	proving := slices.ContainsFunc(state.RunningBackupVerifications(), func(o topology.OneOff) bool { return o.App == key.App && o.N == key.N })
+	proving := slices.ContainsFunc(st.RunningBackupVerifications(), func(o state.OneOff) bool { return o.App == key.App && o.N == key.N })
 
 	var provedAt time.Time
 	if i := slices.IndexFunc(series, func(s restic.Snapshot) bool { return s.ID == proved }); i >= 0 {
@@ -89,7 +90,7 @@ func exceptOverwritten(loadsAtMS []int64, expired, series []restic.Snapshot, now
 
 // retentionPolicyOf returns the retention policy for the backups of a copy, or of the mesh's state, in the given target. If
 // none is declared, it returns the zero policy, which deletes nothing.
-func retentionPolicyOf(state *topology.State, target string, s restic.BackupSource) restic.RetentionPolicy {
+func retentionPolicyOf(state *state.State, target string, s restic.BackupSource) restic.RetentionPolicy {
 	t, _ := state.BackupTarget(target)
 	var key topology.CopyKey
 	switch {

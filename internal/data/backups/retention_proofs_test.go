@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -19,17 +19,17 @@ func provedApp(verify intent.Verify) intent.App {
 }
 
 // beginProof starts a proof of db/0, and returns the function that ends it.
-func beginProof(w *statetest.World) (end func(topology.ProofResult)) {
-	id := w.Apply(topology.Command{BeginOneOff: &topology.OneOff{App: "db", Host: "h1", Proof: true}}).Revision
-	return func(result topology.ProofResult) {
-		w.Must(topology.Command{EndOneOff: &topology.EndOneOff{ID: id, Host: "h1", Result: &result}})
+func beginProof(w *statetest.World) (end func(state.ProofResult)) {
+	id := w.Apply(state.Command{BeginOneOff: &state.OneOff{App: "db", Host: "h1", Proof: true}}).Revision
+	return func(result state.ProofResult) {
+		w.Must(state.Command{EndOneOff: &state.EndOneOff{ID: id, Host: "h1", Result: &result}})
 	}
 }
 
 func TestRetentionKeepsTheLastVerifiedBackup(t *testing.T) {
 	w := targetWorld(t, provedApp(intent.Verify{Command: []string{"true"}}))
 	w.Enrol("h1")
-	w.Must(topology.Command{BeginOneOff: &topology.OneOff{App: "db", Host: "h1"}}) // gives the copy a home
+	w.Must(state.Command{BeginOneOff: &state.OneOff{App: "db", Host: "h1"}}) // gives the copy a home
 	var list []restic.Snapshot
 	for n := range 5 {
 		list = append(list, snapshotOf(w.State, "main", "db/0", n))
@@ -51,31 +51,31 @@ func TestRetentionKeepsTheLastVerifiedBackup(t *testing.T) {
 	}
 
 	expect("without a proof", "[0 1 2 3]", "[]")
-	beginProof(w)(topology.ProofResult{Snapshot: "1"})
+	beginProof(w)(state.ProofResult{Snapshot: "1"})
 	expect("after a pass", "[0 2 3]", "[]")
 	end := beginProof(w)
 	expect("during a proof", "[0]", "[]")
-	end(topology.ProofResult{Snapshot: "2", Why: "no rows"})
+	end(state.ProofResult{Snapshot: "2", Why: "no rows"})
 	expect("after a failure", "[0 2 3]", "[2]")
-	beginProof(w)(topology.ProofResult{Snapshot: "2", FilesOnly: "the host cannot isolate it"})
+	beginProof(w)(state.ProofResult{Snapshot: "2", FilesOnly: "the host cannot isolate it"})
 	expect("after a proof without its command", "[0 2 3]", "[2]")
 
 	saved := w.State.ToRestoreCommand()
-	w.Must(topology.Command{DeleteApp: &topology.DeleteApp{Name: "db"}})
-	w.Must(topology.Command{Restore: new(saved.WithoutObsoletePlacements(w.State, topology.Observations{}))})
+	w.Must(state.Command{DeleteApp: &state.DeleteApp{Name: "db"}})
+	w.Must(state.Command{Restore: new(saved.WithoutObsoletePlacements(w.State, state.Observations{}))})
 	expect("after a restore of the mesh", "[0 2 3]", "[2]")
 
-	beginProof(w)(topology.ProofResult{Snapshot: "2"})
+	beginProof(w)(state.ProofResult{Snapshot: "2"})
 	expect("after the next pass", "[0 1 3]", "[]")
 }
 
 func TestVerifyCommandOnFilesRequiresMeshLevel10(t *testing.T) {
-	state := statetest.NewWorld(t).State
+	st := statetest.NewWorld(t).State
 	for _, filesOnly := range []bool{false, true} {
 		db := provedApp(intent.Verify{Command: []string{"true"}, FilesOnly: filesOnly})
-		put := state.FillInComputedFields(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{db}}}})
-		err := topology.ThisRelease().CheckCommand(put, topology.RepairLevel)
-		if errors.As(err, new(*topology.FeatureTooNewError)) != filesOnly {
+		put := st.FillInComputedFields(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{db}}}})
+		err := state.ThisRelease().CheckCommand(put, state.RepairLevel)
+		if errors.As(err, new(*state.FeatureTooNewError)) != filesOnly {
 			t.Errorf("files_only = %t at level 9: %v", filesOnly, err)
 		}
 	}
@@ -88,14 +88,14 @@ func TestRetentionKeepsTheDumpTakenBeforeARestore(t *testing.T) {
 	db.Checks = []intent.Check{{Type: intent.CheckTCP, Port: "pg", Selects: "primary"}}
 	w := targetWorld(t, db)
 	w.Enrol("h1")
-	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
+	w.Must(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
 
 	var list []restic.Snapshot
 	for n := range 6 {
 		list = append(list, snapshotOf(w.State, "main", "db/0", n))
 	}
 	loaded := list[2].Taken.Add(time.Second / 2)
-	w.Must(topology.Command{At: loaded.UnixMilli(), BeginOneOff: &topology.OneOff{App: "db", Host: "h1", Load: topology.Load{Target: "a", Snapshot: "0"}}})
+	w.Must(state.Command{At: loaded.UnixMilli(), BeginOneOff: &state.OneOff{App: "db", Host: "h1", Load: state.Load{Target: "a", Snapshot: "0"}}})
 
 	for days, want := range map[time.Duration]string{6: "[0 1 4]", 8: "[0 1 2 3 4]"} {
 		var removed []string

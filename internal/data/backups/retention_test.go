@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -24,16 +25,16 @@ func savedApp(name, to string, keep intent.Keep) intent.App {
 // targetWorld has the targets a and b. The last backup of the mesh stays in a.
 func targetWorld(t *testing.T, apps ...intent.App) *statetest.World {
 	w := statetest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
-	w.Must(topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("x")}))})
-	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: apps, BackupTargets: []intent.BackupTarget{
+	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
+	w.Must(state.Command{PutSecret: new(state.NewPutSecret(w.State, "pw", state.SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("x")}))})
+	w.Must(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: apps, BackupTargets: []intent.BackupTarget{
 		{Name: "a", Repository: "/a", Password: "pw", Mesh: &intent.MeshBackup{Keep: intent.Keep{Last: 1}}}, {Name: "b", Repository: "/b", Password: "pw"},
 	}}.Normalize()}})
 	return w
 }
 
 // snapshotOf returns the nth snapshot that the mesh of a state has made under a name.
-func snapshotOf(state *topology.State, mesh, subject string, n int) restic.Snapshot {
+func snapshotOf(state *state.State, mesh, subject string, n int) restic.Snapshot {
 	return restic.Snapshot{
 		ID: fmt.Sprint(n), BackupSource: restic.BackupSource{Mesh: mesh, Name: subject},
 		Taken: time.Unix(int64(n), 0), Labels: restic.Labels{MeshID: state.MeshID()},
@@ -94,8 +95,8 @@ func TestRetentionAppliesToEachBackupSeries(t *testing.T) {
 func TestBackupRetentionHandlesDiskRollbacksClockJumpsAndOtherMeshes(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	restore := w.State.ToRestoreCommand()
-	restore.FormerMeshes = []topology.FormerMesh{{ID: "former", Until: 100_000}}
-	w.Must(topology.Command{Restore: &restore})
+	restore.FormerMeshes = []state.FormerMesh{{ID: "former", Until: 100_000}}
+	w.Must(state.Command{Restore: &restore})
 
 	first, own := topology.Lineage("").RestartHistory(1).Fork(2), w.State.MeshID()
 	type saved struct {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 )
@@ -21,7 +22,7 @@ const (
 
 // maintenanceStatusOf returns the status of a target's maintenance tasks. The first entry is the repository check. The second, if
 // configured, is the backup of the mesh's state.
-func maintenanceStatusOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
+func maintenanceStatusOf(t state.BackupTarget, now time.Time) (list []api.BackupChore) {
 	for _, kind := range []topology.ChoreKind{topology.ChoreCheck, topology.ChoreMesh} {
 		c, schedule, ok := t.Chore(kind)
 		if !ok {
@@ -46,7 +47,7 @@ func maintenanceStatusOf(t topology.BackupTarget, now time.Time) (list []api.Bac
 }
 
 // nextMaintenanceTime returns when a maintenance task should next run. The time is in the past if the task is overdue.
-func nextMaintenanceTime(task topology.Chore, schedule string, now time.Time) time.Time {
+func nextMaintenanceTime(task state.Chore, schedule string, now time.Time) time.Time {
 	tried := fromUnix(task.Tried)
 	switch {
 	case task.Tried == 0, tried.After(now): // never tried, or the clock was set back since
@@ -88,7 +89,7 @@ func (l lockRetrySchedule) earliestRunTime(kind topology.ChoreKind, dueAt time.T
 }
 
 // earliestMaintenanceChore returns whichever of a target's maintenance tasks has the earliest next run.
-func earliestMaintenanceChore(t topology.BackupTarget, locked lockRetrySchedule, now time.Time) api.BackupChore {
+func earliestMaintenanceChore(t state.BackupTarget, locked lockRetrySchedule, now time.Time) api.BackupChore {
 	list := maintenanceStatusOf(t, now)
 	for i, c := range list {
 		list[i].Next = locked.earliestRunTime(c.Kind, c.Next)

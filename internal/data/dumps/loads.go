@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -33,11 +33,11 @@ type Config struct {
 	// Dir is where dumps are downloaded to. Each restore gets its own subdirectory.
 	Dir string
 
-	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
+	Repository func(context.Context, state.TargetOrder) (restic.Repository, error)
 	// Load feeds the dump that is staged in dir into a running copy.
 	Load func(ctx context.Context, id workload.CopyID, dir string) error
 	// Report notifies the leader of whether a dump was restored successfully.
-	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
+	Report func(ctx context.Context, id uint64, result state.ProofResult) error
 	Logger *slog.Logger
 }
 
@@ -48,7 +48,7 @@ type Loader struct {
 	wake chan struct{} // cap 1: the assignments have changed
 
 	mu       sync.Mutex
-	assigned topology.HostAssignments
+	assigned state.HostAssignments
 	running  uint64 // ID of the most recently started dump restore
 	cancel   context.CancelFunc
 }
@@ -59,10 +59,10 @@ func New(cfg Config) *Loader {
 }
 
 // SetAssignments replaces this host's assignments. It cancels the dump restore in progress if the new assignments no longer list it.
-func (r *Loader) SetAssignments(assigned topology.HostAssignments) {
+func (r *Loader) SetAssignments(assigned state.HostAssignments) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.assigned = assigned; !slices.ContainsFunc(assigned.Loads, func(o topology.LoadOrder) bool { return o.ID == r.running }) {
+	if r.assigned = assigned; !slices.ContainsFunc(assigned.Loads, func(o state.LoadOrder) bool { return o.ID == r.running }) {
 		r.cancel()
 	}
 	wakeup.Send(r.wake)
@@ -90,7 +90,7 @@ func (r *Loader) Run(ctx context.Context) error {
 
 // beginNextLoad returns the current assignments, and a context for the first load that they list. The context is
 // cancelled when the leader withdraws that restore. It is nil if no restore is listed.
-func (r *Loader) beginNextLoad(ctx context.Context) (loadCtx context.Context, assigned topology.HostAssignments) {
+func (r *Loader) beginNextLoad(ctx context.Context) (loadCtx context.Context, assigned state.HostAssignments) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.assigned.Loads) > 0 {
@@ -102,8 +102,8 @@ func (r *Loader) beginNextLoad(ctx context.Context) (loadCtx context.Context, as
 
 // loadDumpAndReport loads one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
 // when the leader withdraws the request.
-func (r *Loader) loadDumpAndReport(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) {
-	var result topology.ProofResult
+func (r *Loader) loadDumpAndReport(ctx context.Context, assigned state.HostAssignments, request state.LoadOrder) {
+	var result state.ProofResult
 	if err := r.loadDump(ctx, assigned, request); err != nil {
 		result.Why = err.Error()
 	}
@@ -117,7 +117,7 @@ func (r *Loader) loadDumpAndReport(ctx context.Context, assigned topology.HostAs
 
 // loadDump restores a dump and feeds it into its copy. It runs each load at most once, because a repeat would erase what clients
 // have written since the first.
-func (r *Loader) loadDump(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) error {
+func (r *Loader) loadDump(ctx context.Context, assigned state.HostAssignments, request state.LoadOrder) error {
 	dir := filepath.Join(r.cfg.Dir, strconv.FormatUint(request.ID, 10))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return errors.New("the agent of host " + assigned.Host + " has restarted meanwhile, so the dump may be loaded in part")

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
@@ -21,17 +21,17 @@ func TestDumpIsNotLoadedTwiceAfterAnAgentRestart(t *testing.T) {
 		var reported string
 		l := New(Config{
 			Dir: dir, Logger: slog.New(slog.DiscardHandler),
-			Repository: func(context.Context, topology.TargetOrder) (restic.Repository, error) {
+			Repository: func(context.Context, state.TargetOrder) (restic.Repository, error) {
 				return restic.Repository{}, errors.New("the load has begun")
 			},
-			Report: func(_ context.Context, _ uint64, result topology.ProofResult) error {
+			Report: func(_ context.Context, _ uint64, result state.ProofResult) error {
 				reported = result.Why
 				stopAgent()
 				return nil
 			},
 		})
 
-		l.SetAssignments(topology.HostAssignments{Loads: []topology.LoadOrder{{ID: 7}}})
+		l.SetAssignments(state.HostAssignments{Loads: []state.LoadOrder{{ID: 7}}})
 		if err := l.Run(ctx); err != nil || !strings.Contains(reported, want) {
 			t.Errorf("the result is %q, %v; want %q", reported, err, want)
 		}

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -51,12 +51,12 @@ type backupRecord struct {
 	Snapshot   string    `json:"snapshot"`
 	Taken      int64     `json:"taken"`  // when the backed-up data was captured, in Unix milliseconds
 	Began      time.Time `json:"began"`  // when the backup started, by this host's clock
-	Served     uint64    `json:"served"` // the last user request that this backup fulfils (topology.BackupOrder.Requested)
+	Served     uint64    `json:"served"` // the last user request that this backup fulfils (state.BackupOrder.Requested)
 
 	RepositoryID string `json:"repository_id,omitempty"` // ID of the restic repository; empty if it was not recorded
 
 	// Filled, Database and Vanished describe a file backup made on the host that runs the copy.
-	Filled   uint64 `json:"filled,omitempty"` // ID of the copy's data (topology.Data.ID) if its volumes were not empty; otherwise 0
+	Filled   uint64 `json:"filled,omitempty"` // ID of the copy's data (state.Data.ID) if its volumes were not empty; otherwise 0
 	Database string `json:"database,omitempty"`
 	Vanished string `json:"vanished,omitempty"`
 
@@ -77,7 +77,7 @@ func backupMethodID(b intent.Backup) string {
 
 // dueIn returns the time until the next backup is due, at most clockCheck, given that r is the last one. It returns 0 if a
 // user has requested a backup, or the repository or method has changed.
-func (r backupRecord) dueIn(o topology.BackupOrder, repository string, now time.Time) time.Duration {
+func (r backupRecord) dueIn(o state.BackupOrder, repository string, now time.Time) time.Duration {
 	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) || r.Method != "" && r.Method != backupMethodID(o.Backup) {
 		return 0
 	}
@@ -88,22 +88,22 @@ func (r backupRecord) dueIn(o topology.BackupOrder, repository string, now time.
 	return clockCheck
 }
 
-func (r backupRecord) toReport() topology.BackupObs {
-	return topology.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database, Vanished: r.Vanished}
+func (r backupRecord) toReport() state.BackupObs {
+	return state.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database, Vanished: r.Vanished}
 }
 
 // backupSource supplies the data for the backups of a copy, either from its mirror or directly on the host that runs it.
 type backupSource interface {
 	// backupAssignment returns the backup settings that the leader has assigned for this copy. Their target is empty while this
 	// host should make no backups.
-	backupAssignment() topology.BackupOrder
-	updateBackupStatus(change func(*topology.BackupObs))
+	backupAssignment() state.BackupOrder
+	updateBackupStatus(change func(*state.BackupObs))
 	// awaitReadyForBackup reports whether the data is ready for a backup. If not, it waits for a change before it returns.
 	awaitReadyForBackup(ctx context.Context, requested bool) bool
 	// makeBackup makes a backup and returns a record of the snapshot. The caller fills in the repository and the scheduling
 	// fields. If the backup succeeded with a problem, save returns both a record and an error. Backups to one target run one
 	// at a time; save may call yield to let the next one begin early.
-	makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
+	makeBackup(ctx context.Context, o state.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
 }
 
 // backupSeries schedules and makes the backups of one copy.
@@ -120,7 +120,7 @@ func (b backupSeries) loadLastBackupRecord() (last backupRecord) {
 	if durable.Read(b.path, backupFormat, &last) != nil {
 		return backupRecord{}
 	}
-	b.source.updateBackupStatus(func(obs *topology.BackupObs) { *obs = last.toReport() })
+	b.source.updateBackupStatus(func(obs *state.BackupObs) { *obs = last.toReport() })
 	return last
 }
 
@@ -156,7 +156,7 @@ func (b backupSeries) run(ctx context.Context, last backupRecord) {
 			}
 			now := last.toReport()
 			served, now.Served, now.Why = o.Requested, o.Requested, failed.record(attempt, err, requested)
-			b.source.updateBackupStatus(func(obs *topology.BackupObs) { *obs = now })
+			b.source.updateBackupStatus(func(obs *state.BackupObs) { *obs = now })
 			if now.Why != "" {
 				b.manager.cfg.Logger.Warn("a backup has failed", "copy", o.Copy.String(), "why", now.Why)
 			}
@@ -165,7 +165,7 @@ func (b backupSeries) run(ctx context.Context, last backupRecord) {
 }
 
 // clearLastSnapshot removes the last backup from a report, because the present repository does not have it.
-func clearLastSnapshot(obs *topology.BackupObs) { obs.Snapshot, obs.Taken = "", 0 }
+func clearLastSnapshot(obs *state.BackupObs) { obs.Snapshot, obs.Taken = "", 0 }
 
 // backupFailure tracks consecutive failed backups. The zero value means that the last backup did not fail.
 type backupFailure struct {
@@ -193,11 +193,11 @@ func (f *backupFailure) record(attempt string, err error, requested bool) (why s
 }
 
 // attemptBackup tries one backup. If that creates a snapshot, it stores the snapshot's record in *last and on disk.
-func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder, target topology.TargetOrder, last *backupRecord) error {
+func (b backupSeries) attemptBackup(ctx context.Context, o state.BackupOrder, target state.TargetOrder, last *backupRecord) error {
 	if target.Spec.Name == "" {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
 	}
-	b.source.updateBackupStatus(func(obs *topology.BackupObs) { obs.Running = true })
+	b.source.updateBackupStatus(func(obs *state.BackupObs) { obs.Running = true })
 
 	lock := b.manager.targetLock(target.Spec.Name)
 	yield := sync.OnceFunc(func() { <-lock })
@@ -236,19 +236,19 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 }
 
 func backupRecordFromSnapshot(s restic.Snapshot) backupRecord {
-	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli(), Vanished: topology.Clip(s.Vanished.String())}
+	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli(), Vanished: state.Clip(s.Vanished.String())}
 }
 
 func (l *localMirror) backupSeries() backupSeries {
 	return backupSeries{manager: l.manager, source: l, path: filepath.Join(l.manager.mirrorDir(l.key), backupFile), wake: l.wakeBackups}
 }
 
-func (l *localMirror) backupAssignment() topology.BackupOrder {
+func (l *localMirror) backupAssignment() state.BackupOrder {
 	return l.currentAssignment().BackupOrder()
 }
 
-func (l *localMirror) updateBackupStatus(change func(*topology.BackupObs)) {
-	l.updateStatus(func(obs *topology.MirrorObs) { change(&obs.Backup) })
+func (l *localMirror) updateBackupStatus(change func(*state.BackupObs)) {
+	l.updateStatus(func(obs *state.MirrorObs) { change(&obs.Backup) })
 }
 
 // awaitReadyForBackup lets a backup begin once the mirror has finished its initial sync, or at once if a user has requested the
@@ -264,7 +264,7 @@ func (l *localMirror) awaitReadyForBackup(ctx context.Context, userRequested boo
 // makeBackup updates the mirror and then backs it up. A failed round does not stop the backup: the home may be lost,
 // leaving the mirror as the only data. In that case save also returns an error, and it skips content that is already backed
 // up.
-func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
+func (l *localMirror) makeBackup(ctx context.Context, o state.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
 	var staleErr error
 	if err := l.updateOnce(ctx); err != nil {
 		staleErr = fmt.Errorf("its mirror is old: %s", l.manager.describeRoundFailure(l.currentAssignment(), err))
@@ -280,7 +280,7 @@ func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, re
 }
 
 // backUpMirror runs restic on the volumes in the mirror, and keeps the mirror's tree unchanged meanwhile.
-func (l *localMirror) backUpMirror(ctx context.Context, assignment topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
+func (l *localMirror) backUpMirror(ctx context.Context, assignment state.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	l.mu.Lock()
@@ -308,7 +308,7 @@ func (l *localMirror) backUpMirror(ctx context.Context, assignment topology.Back
 	})
 }
 
-func (mgr *Manager) backupLabels(o topology.BackupOrder) restic.Labels {
+func (mgr *Manager) backupLabels(o state.BackupOrder) restic.Labels {
 	l := restic.Labels{MeshID: mgr.cfg.MeshID}
 	if o.Backup.Dump == nil {
 		l.Volumes = strings.Join(o.Volumes, " ")
@@ -348,7 +348,7 @@ func isRealDir(tree, dir string) bool {
 
 // Restore downloads the requested backup into the empty directory dir. It fails if the volumes in the backup do not match
 // those that the app declares.
-func (mgr *Manager) Restore(ctx context.Context, o topology.TransferOrder, dir string, progress func(done, total int64)) error {
+func (mgr *Manager) Restore(ctx context.Context, o state.TransferOrder, dir string, progress func(done, total int64)) error {
 	s, _ := mgr.currentAssignments()
 	target, ok := s.Target(o.Source.Target)
 	if !ok {
@@ -380,7 +380,7 @@ func (mgr *Manager) Restore(ctx context.Context, o topology.TransferOrder, dir s
 
 // prepareRestoredDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
 // the loaded data is seldom smaller.
-func prepareRestoredDump(dir string, o topology.TransferOrder) error {
+func prepareRestoredDump(dir string, o state.TransferOrder) error {
 	if len(o.Load) == 0 {
 		return fmt.Errorf("app %s no longer declares backup.dump", o.Source.Dump)
 	}

@@ -10,14 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
 func TestBackupIsDue(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 55, 0, 0, time.UTC)
-	o := topology.BackupOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
+	o := state.BackupOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
 	for name, c := range map[string]struct {
 		last backupRecord
 		want time.Duration

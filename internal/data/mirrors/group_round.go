@@ -16,7 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 )
 
@@ -64,7 +64,7 @@ func (l *localMirror) mirrorsUpdatedTogether() []*localMirror {
 // because the move must not wait for the others.
 func (l *localMirror) canJoinGroupRound() bool {
 	assigned, _ := l.manager.currentAssignments()
-	moves := slices.ContainsFunc(assigned.Transfers, func(x topology.TransferOrder) bool { return x.App == l.key.copy.App && x.N == l.key.copy.N })
+	moves := slices.ContainsFunc(assigned.Transfers, func(x state.TransferOrder) bool { return x.App == l.key.copy.App && x.N == l.key.copy.N })
 	obs := l.report()
 	return obs.Taken != 0 && obs.Why == "" && !moves
 }
@@ -138,11 +138,11 @@ const apartAfter = 3
 // recordGroupRound records the outcome of a joint round. The failure is nil after a success.
 func recordGroupRound(members []*localMirror, failure error) {
 	for _, m := range members {
-		m.updateStatus(func(o *topology.MirrorObs) {
+		m.updateStatus(func(o *state.MirrorObs) {
 			if m.failedGroupRounds++; failure == nil {
 				m.failedGroupRounds, o.Apart = 0, ""
 			} else if m.failedGroupRounds >= apartAfter {
-				o.Apart = topology.Clip(failure.Error())
+				o.Apart = state.Clip(failure.Error())
 			}
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -38,11 +39,11 @@ type shop struct {
 
 func newShop(t *testing.T) *shop {
 	s := &shop{pair: &pair{t: t, dir: t.TempDir(), lineage: topology.Lineage("").RestartHistory(1)}, atPause: func() {}, resumeErr: func() error { return nil }}
-	var orders []topology.MirrorOrder
+	var orders []state.MirrorOrder
 	for _, id := range []workload.CopyID{db, web} {
 		s.write(id.App+"/data/order", "first")
-		orders = append(orders, topology.MirrorOrder{
-			Copy: topology.CopyKey(id), Home: "home", Holder: topology.Holder{Host: "holder", ID: 7},
+		orders = append(orders, state.MirrorOrder{
+			Copy: topology.CopyKey(id), Home: "home", Holder: state.Holder{Host: "holder", ID: 7},
 			Mirror: intent.Mirror{Every: intent.Hour, MaxPause: intent.Minute}, Volumes: []string{"data"},
 		})
 	}
@@ -61,11 +62,11 @@ func newShop(t *testing.T) *shop {
 	start := func(host string) *Manager {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: s, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Pause: s.pauseCopies,
-			Home: func(o topology.MirrorOrder) (*http.Client, string, error) {
+			Home: func(o state.MirrorOrder) (*http.Client, string, error) {
 				return srv.Client(), srv.URL + "/" + o.Copy.App, nil
 			},
 		})
-		k.SetAssignments(topology.HostAssignments{Mirrors: orders})
+		k.SetAssignments(state.HostAssignments{Mirrors: orders})
 		var running sync.WaitGroup
 		running.Go(func() { _ = k.Run(t.Context()) })
 		t.Cleanup(running.Wait)
@@ -86,7 +87,7 @@ func newShop(t *testing.T) *shop {
 	return s
 }
 
-func (s *shop) Source(id workload.CopyID, _ topology.Data, _ topology.Lineage) (from Source, err error) {
+func (s *shop) Source(id workload.CopyID, _ state.Data, _ topology.Lineage) (from Source, err error) {
 	s.locked(func() {
 		if from = (Source{Dir: filepath.Join(s.dir, id.App), Lineage: s.lineage}); s.dead {
 			err = transfer.ErrNoSource
@@ -95,7 +96,7 @@ func (s *shop) Source(id workload.CopyID, _ topology.Data, _ topology.Lineage) (
 	return from, err
 }
 
-func (s *shop) Advance(id workload.CopyID, data topology.Data) (topology.Lineage, error) {
+func (s *shop) Advance(id workload.CopyID, data state.Data) (topology.Lineage, error) {
 	var hook func(workload.CopyID) error
 	if s.locked(func() { hook = s.beforeRelabel }); hook != nil {
 		if err := hook(id); err != nil {

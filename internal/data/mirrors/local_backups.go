@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -50,15 +51,15 @@ type localCopyBackups struct {
 	waited time.Duration // time that a requested backup has waited for the app to start; backup loop only
 
 	mu         sync.Mutex
-	assignment topology.BackupOrder
-	obs        topology.BackupObs
+	assignment state.BackupOrder
+	obs        state.BackupObs
 }
 
 func backupRecordFileName(key topology.CopyKey) string {
 	return fmt.Sprintf("%s.%d.json", key.App, key.N)
 }
 
-func startLocalCopyBackups(ctx context.Context, k *Manager, assignment topology.BackupOrder) *localCopyBackups {
+func startLocalCopyBackups(ctx context.Context, k *Manager, assignment state.BackupOrder) *localCopyBackups {
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	h := &localCopyBackups{
@@ -73,7 +74,7 @@ func startLocalCopyBackups(ctx context.Context, k *Manager, assignment topology.
 
 // reconcileLocalBackups starts, updates and stops the backup loops of local copies, to match the assignments. Only Run
 // changes the localBackups map.
-func (mgr *Manager) reconcileLocalBackups(ctx context.Context, orders []topology.BackupOrder) {
+func (mgr *Manager) reconcileLocalBackups(ctx context.Context, orders []state.BackupOrder) {
 	ended, active := maps.Clone(mgr.localBackups), map[topology.CopyKey]*localCopyBackups{}
 	for _, o := range orders {
 		if h := ended[o.Copy]; h != nil && h.update(o) {
@@ -98,13 +99,13 @@ func (mgr *Manager) reconcileLocalBackups(ctx context.Context, orders []topology
 
 // Backups returns the backup status of each copy that this host runs and backs up directly, without a mirror. The list is
 // sorted.
-func (mgr *Manager) Backups() (list []topology.HomeBackup) {
+func (mgr *Manager) Backups() (list []state.HomeBackup) {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
-	for _, key := range slices.SortedFunc(maps.Keys(mgr.localBackups), topology.CompareKeys) {
+	for _, key := range slices.SortedFunc(maps.Keys(mgr.localBackups), state.CompareKeys) {
 		h := mgr.localBackups[key]
 		h.mu.Lock()
-		list = append(list, topology.HomeBackup{Copy: key, BackupObs: h.obs})
+		list = append(list, state.HomeBackup{Copy: key, BackupObs: h.obs})
 		h.mu.Unlock()
 	}
 	return list
@@ -112,7 +113,7 @@ func (mgr *Manager) Backups() (list []topology.HomeBackup) {
 
 // update applies new backup settings and returns true. If the copy's data has been replaced meanwhile, for example by a
 // restore, it changes nothing and returns false. The caller must then start a new localCopyBackups.
-func (l *localCopyBackups) update(o topology.BackupOrder) bool {
+func (l *localCopyBackups) update(o state.BackupOrder) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if o.Data != l.assignment.Data {
@@ -123,13 +124,13 @@ func (l *localCopyBackups) update(o topology.BackupOrder) bool {
 	return true
 }
 
-func (l *localCopyBackups) backupAssignment() topology.BackupOrder {
+func (l *localCopyBackups) backupAssignment() state.BackupOrder {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.assignment
 }
 
-func (l *localCopyBackups) updateBackupStatus(change func(*topology.BackupObs)) {
+func (l *localCopyBackups) updateBackupStatus(change func(*state.BackupObs)) {
 	l.mu.Lock()
 	since := l.obs.Failing
 	change(&l.obs)
@@ -142,7 +143,7 @@ var errNotStarted = errors.New("the copy is not ready")
 
 // findDataToBackUp returns the copy's data. It returns errNotStarted if the copy has no data yet, or if the backup is a dump and the
 // copy is not ready.
-func (l *localCopyBackups) findDataToBackUp(o topology.BackupOrder) (Source, error) {
+func (l *localCopyBackups) findDataToBackUp(o state.BackupOrder) (Source, error) {
 	if o.Backup.Dump != nil && !l.manager.cfg.Ready(l.id) {
 		return Source{}, fmt.Errorf("a dump needs the copy to run: %w", errNotStarted)
 	}
@@ -177,7 +178,7 @@ func (l *localCopyBackups) awaitReadyForBackup(ctx context.Context, userRequeste
 }
 
 func (l *localCopyBackups) makeBackup(
-	ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func(),
+	ctx context.Context, o state.BackupOrder, repo restic.Repository, last backupRecord, yield func(),
 ) (backupRecord, error) {
 	src, err := l.findDataToBackUp(o)
 	if err != nil {
@@ -226,7 +227,7 @@ func (d dumpOutput) Write(p []byte) (int, error) {
 
 // backUpVolumeFiles backs up the volumes of a copy that may be running. It fills in the remaining fields of b.
 func backUpVolumeFiles(
-	ctx context.Context, assignment topology.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord,
+	ctx context.Context, assignment state.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord,
 ) (backupRecord, error) {
 	var err error
 	if b.Paths, err = volumePaths(src.Dir, assignment.Volumes); err != nil {

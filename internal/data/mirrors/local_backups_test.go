@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -37,7 +38,7 @@ func TestBackupOfFilesFailsIfADatabaseIsWrittenMeanwhile(t *testing.T) {
 				t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 			}
 
-			order := topology.BackupOrder{Copy: topology.CopyKey(db), Volumes: []string{"state"}}
+			order := state.BackupOrder{Copy: topology.CopyKey(db), Volumes: []string{"state"}}
 			b := restic.Backup{BackupSource: backups.SnapshotSubjectForCopy("main", order.Copy)}
 			made, err := backUpVolumeFiles(t.Context(), order, repo, b, Source{Dir: dir}, backupRecord{})
 			if made.Snapshot == "" || (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "state/index.sqlite belongs to a database") {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -41,8 +42,8 @@ type localMirror struct {
 	users          sync.WaitGroup // goroutines that use the mirror; none may be added after close has begun
 	ended          bool
 	mirror         *transfer.Mirror // nil until it is open
-	assignment     topology.MirrorOrder
-	obs            topology.MirrorObs
+	assignment     state.MirrorOrder
+	obs            state.MirrorObs
 	requestedSince int64     // ID of the leader's latest request for an immediate round
 	failingSince   time.Time // when the mirror's rounds began to fail; zero if the last one succeeded
 	compareAll     bool      // the next round reads all files on both hosts
@@ -53,11 +54,11 @@ type localMirror struct {
 	endBackup context.CancelCauseFunc // cancels the most recent restic run
 }
 
-func startLocalMirror(ctx context.Context, k *Manager, assignment topology.MirrorOrder) *localMirror {
+func startLocalMirror(ctx context.Context, k *Manager, assignment state.MirrorOrder) *localMirror {
 	ctx, stop := context.WithCancel(ctx)
 	h := &localMirror{
 		manager: k, key: mirrorKeyOf(assignment), assignment: assignment, stop: stop,
-		stopped: ctx.Done(), obs: topology.MirrorObs{Copy: assignment.Copy, ID: assignment.Holder.ID},
+		stopped: ctx.Done(), obs: state.MirrorObs{Copy: assignment.Copy, ID: assignment.Holder.ID},
 		roundLock: make(chan struct{}, 1), wakeRounds: make(chan struct{}, 1), wakeBackups: make(chan struct{}, 1), endBackup: func(error) {},
 	}
 	// Open the mirror now, so that the first report shows its stored state. An error here will surface in the first round.
@@ -118,7 +119,7 @@ func (l *localMirror) contextUntilStopped(ctx context.Context) (context.Context,
 	return ctx, func() { cancel(); watching.Wait() }
 }
 
-func (l *localMirror) setAssignment(o topology.MirrorOrder) {
+func (l *localMirror) setAssignment(o state.MirrorOrder) {
 	l.mu.Lock()
 	before := l.assignment
 	l.assignment = o
@@ -129,14 +130,14 @@ func (l *localMirror) setAssignment(o topology.MirrorOrder) {
 	wakeup.Send(l.wakeBackups)
 }
 
-func (l *localMirror) currentAssignment() topology.MirrorOrder {
+func (l *localMirror) currentAssignment() state.MirrorOrder {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.assignment
 }
 
 // updateStatus applies change to the reported state, and calls Config.Changed.
-func (l *localMirror) updateStatus(change func(*topology.MirrorObs)) {
+func (l *localMirror) updateStatus(change func(*state.MirrorObs)) {
 	l.mu.Lock()
 	backup := l.obs.Backup.Failing
 	change(&l.obs)
@@ -164,7 +165,7 @@ func (l *localMirror) state() (transfer.MirrorState, bool) {
 	return m.State()
 }
 
-func (l *localMirror) report() topology.MirrorObs {
+func (l *localMirror) report() state.MirrorObs {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	obs := l.obs
@@ -275,7 +276,7 @@ func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGr
 
 	why := l.manager.describeRoundFailure(l.currentAssignment(), err)
 	pause := l.lastAppPauseDuration(err)
-	l.updateStatus(func(o *topology.MirrorObs) {
+	l.updateStatus(func(o *state.MirrorObs) {
 		l.trackLongPauses(pause)
 		switch {
 		case err == nil:
@@ -327,9 +328,9 @@ func (l *localMirror) trackLongPauses(pause time.Duration) {
 }
 
 // isMirrorUsedForRecovery reports whether a transfer is using this mirror to recover its copy.
-func (mgr *Manager) isMirrorUsedForRecovery(assignment topology.MirrorOrder) bool {
+func (mgr *Manager) isMirrorUsedForRecovery(assignment state.MirrorOrder) bool {
 	s, _ := mgr.currentAssignments()
-	return slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool {
+	return slices.ContainsFunc(s.Transfers, func(x state.TransferOrder) bool {
 		return x.App == assignment.Copy.App && x.N == assignment.Copy.N && x.Source.Holder == assignment.Holder
 	})
 }
@@ -339,7 +340,7 @@ var errNoAncestor = errors.New("the mirror has writes that the home lacks")
 // fetchRound updates the mirror from the home. It does not overwrite a mirror that has writes which the source lacks.
 // Instead it moves that data aside and starts a new mirror. When several mirrors are updated together, it just fails in that
 // case.
-func (l *localMirror) fetchRound(ctx context.Context, o topology.MirrorOrder, compareAllFiles bool, group *mirrorGroupRound) error {
+func (l *localMirror) fetchRound(ctx context.Context, o state.MirrorOrder, compareAllFiles bool, group *mirrorGroupRound) error {
 	if l.manager.isMirrorUsedForRecovery(o) {
 		return errRecovering
 	}
@@ -379,7 +380,7 @@ func (l *localMirror) fetchRound(ctx context.Context, o topology.MirrorOrder, co
 }
 
 // describeRoundFailure formats the error of a round for users, with a remedy where one is known.
-func (mgr *Manager) describeRoundFailure(assignment topology.MirrorOrder, err error) string {
+func (mgr *Manager) describeRoundFailure(assignment state.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause",
 			e.Limit)

@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -31,12 +32,12 @@ import (
 type DataManager interface {
 	// Source locates the data of a local copy, for a round or a backup. It fails unless the data on disk is the
 	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
-	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
+	Source(id workload.CopyID, want state.Data, mirror topology.Lineage) (Source, error)
 	// Advance starts a new version in the lineage of a local copy's data, and returns it. These versions show which mirror
 	// or backup is newer.
-	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
+	Advance(id workload.CopyID, want state.Data) (topology.Lineage, error)
 	// Overwrites reports whether the arriving data may replace a mirror.
-	Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
+	Overwrites(o state.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
 	// SetMirrorAside moves the tree of a mirror to removed/.
 	SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error
 	// Promised reports whether a copy is about to start on the files of a mirror, so that the mirror must be kept.
@@ -61,7 +62,7 @@ type Config struct {
 	Dir   string
 	Owner DataManager
 	// Home returns the HTTP client and URL for fetching a mirror's rounds from the host that has the original data.
-	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
+	Home func(state.MirrorOrder) (client *http.Client, url string, err error)
 	// Pause suspends the processes that write to the data of the given local copies, so that a mirror gets a consistent
 	// snapshot.
 	Pause pauseFunc
@@ -71,7 +72,7 @@ type Config struct {
 	Selected func(id workload.CopyID, port string) bool // reports whether a local copy is selected to serve a port; see copies.Manager.IsSelectedForTraffic
 	Dump     func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
 	// Repository returns the restic repository of a backup target, with its secrets.
-	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
+	Repository func(context.Context, state.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.
 	Changed func()
 	Logger  *slog.Logger
@@ -87,7 +88,7 @@ type Manager struct {
 	dirMu sync.Mutex // held while a mirror's directory is moved or deleted; lock it before mu
 
 	mu             sync.Mutex
-	assigned       topology.HostAssignments
+	assigned       state.HostAssignments
 	hasAssignments bool // Set was called
 	localMirrors   map[mirrorKey]*localMirror
 	localBackups   map[topology.CopyKey]*localCopyBackups
@@ -100,10 +101,10 @@ type Manager struct {
 // mirrorKey identifies a mirror on the host that holds it.
 type mirrorKey struct {
 	copy workload.CopyID
-	id   uint64 // the mirror's ID, from topology.Holder.ID
+	id   uint64 // the mirror's ID, from state.Holder.ID
 }
 
-func mirrorKeyOf(assignment topology.MirrorOrder) mirrorKey {
+func mirrorKeyOf(assignment state.MirrorOrder) mirrorKey {
 	return mirrorKey{workload.CopyID(assignment.Copy), assignment.Holder.ID}
 }
 
@@ -141,7 +142,7 @@ func (mgr *Manager) mirrorDir(key mirrorKey) string {
 
 // SetAssignments replaces the current assignments. A host that is being removed from the mesh drops its mirrors and backups once it is
 // drained.
-func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
+func (mgr *Manager) SetAssignments(s state.HostAssignments) {
 	if s.Removing && s.Drain == topology.DrainDrained {
 		s.Mirrors, s.Backups = nil, nil
 	}
@@ -151,7 +152,7 @@ func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
 	wakeup.Send(mgr.wake)
 }
 
-func (mgr *Manager) currentAssignments() (s topology.HostAssignments, received bool) {
+func (mgr *Manager) currentAssignments() (s state.HostAssignments, received bool) {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	return mgr.assigned, mgr.hasAssignments
@@ -170,7 +171,7 @@ func (mgr *Manager) targetLock(target string) chan struct{} {
 
 // Run maintains the mirrors and backups that the assignments order, until ctx ends.
 func (mgr *Manager) Run(ctx context.Context) error {
-	defer mgr.reconcile(ctx, topology.HostAssignments{})
+	defer mgr.reconcile(ctx, state.HostAssignments{})
 	for {
 		var retry <-chan time.Time
 		if s, heard := mgr.currentAssignments(); heard {
@@ -191,7 +192,7 @@ func (mgr *Manager) Run(ctx context.Context) error {
 
 // reconcile starts, updates and stops the goroutines that maintain mirrors and make backups, so that they match the
 // assignments.
-func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments) {
+func (mgr *Manager) reconcile(ctx context.Context, s state.HostAssignments) {
 	mgr.reconcileLocalBackups(ctx, s.Backups)
 
 	ended := mgr.allLocalMirrors()
@@ -229,13 +230,13 @@ var errPromised = errors.New("a copy is to start on it")
 
 // removeUnassignedData cleans up the files of mirrors and backups that are no longer assigned to this host. A mirror's data
 // is moved to the removed/ directory rather than deleted, because it may be all that is left of a copy's data.
-func (mgr *Manager) removeUnassignedData(s topology.HostAssignments) (err error) {
+func (mgr *Manager) removeUnassignedData(s state.HostAssignments) (err error) {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 
 	sent, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, sentDir)) // the directory may not exist
 	for _, e := range sent {
-		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == mgr.cfg.Host && senderName(o) == e.Name() }) {
+		if !slices.ContainsFunc(s.Mirrors, func(o state.MirrorOrder) bool { return o.Home == mgr.cfg.Host && senderName(o) == e.Name() }) {
 			mgr.closeSender(e.Name())
 			err = errors.Join(err, os.RemoveAll(filepath.Join(mgr.cfg.Dir, sentDir, e.Name())))
 		}
@@ -243,7 +244,7 @@ func (mgr *Manager) removeUnassignedData(s topology.HostAssignments) (err error)
 
 	records, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, backupRecordsDir))
 	for _, e := range records {
-		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), backupRecordFileName(o.Copy)) }) {
+		if !slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return strings.HasPrefix(e.Name(), backupRecordFileName(o.Copy)) }) {
 			err = errors.Join(err, os.Remove(filepath.Join(mgr.cfg.Dir, backupRecordsDir, e.Name())))
 		}
 	}
@@ -252,7 +253,7 @@ func (mgr *Manager) removeUnassignedData(s topology.HostAssignments) (err error)
 	for _, e := range held {
 		n, ok := parseMirrorKey(e.Name())
 		switch {
-		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == mgr.cfg.Host && mirrorKeyOf(o) == n }):
+		case !ok, slices.ContainsFunc(s.Mirrors, func(o state.MirrorOrder) bool { return o.Holder.Host == mgr.cfg.Host && mirrorKeyOf(o) == n }):
 		case mgr.cfg.Owner.Promised(n.copy, n.id):
 			err = errors.Join(err, errPromised)
 		default:
@@ -288,11 +289,11 @@ func (mgr *Manager) RemoveAllMirrors() error {
 	for _, h := range mgr.allLocalMirrors() {
 		h.close()
 	}
-	return mgr.removeUnassignedData(topology.HostAssignments{})
+	return mgr.removeUnassignedData(state.HostAssignments{})
 }
 
 // Reports returns the state of the mirrors that this host holds, in the order of its assignments.
-func (mgr *Manager) Reports() (list []topology.MirrorObs) {
+func (mgr *Manager) Reports() (list []state.MirrorObs) {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	for _, o := range mgr.assigned.Mirrors {

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -34,7 +35,7 @@ var db = workload.CopyID{App: "db"}
 type pair struct {
 	t            *testing.T
 	home, holder *Manager
-	order        topology.MirrorOrder
+	order        state.MirrorOrder
 	dir          string // of the copy
 
 	mu       sync.Mutex
@@ -46,8 +47,8 @@ type pair struct {
 
 // newPair returns a pair with a whole mirror of two volumes. Only a test begins further rounds.
 func newPair(t *testing.T) *pair {
-	p := &pair{t: t, dir: t.TempDir(), lineage: topology.Lineage("").RestartHistory(1), order: topology.MirrorOrder{
-		Copy: topology.CopyKey(db), Home: "home", Data: topology.Data{ID: 5}, Holder: topology.Holder{Host: "holder", ID: 7},
+	p := &pair{t: t, dir: t.TempDir(), lineage: topology.Lineage("").RestartHistory(1), order: state.MirrorOrder{
+		Copy: topology.CopyKey(db), Home: "home", Data: state.Data{ID: 5}, Holder: state.Holder{Host: "holder", ID: 7},
 		Mirror: intent.Mirror{Every: intent.Hour, MaxPause: intent.Minute}, Volumes: []string{"data", "spool"},
 	}}
 	p.write("data/row", "first")
@@ -61,13 +62,13 @@ func newPair(t *testing.T) *pair {
 	start := func(host string) *Manager {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: p, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
-			Home: func(topology.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
+			Home: func(state.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
 			Pause: func(context.Context, []workload.CopyID, time.Duration) (pause workload.Pause, _ error) {
 				p.locked(func() { pause = workload.Pause{Began: time.Now().Add(-p.pause), Resume: func() error { return nil }} })
 				return pause, nil
 			},
 		})
-		k.SetAssignments(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}})
+		k.SetAssignments(state.HostAssignments{Mirrors: []state.MirrorOrder{p.order}})
 		var running sync.WaitGroup
 		running.Go(func() { _ = k.Run(t.Context()) })
 		t.Cleanup(running.Wait)
@@ -85,17 +86,17 @@ func (p *pair) locked(f func()) {
 	f()
 }
 
-func (p *pair) Source(workload.CopyID, topology.Data, topology.Lineage) (s Source, _ error) {
+func (p *pair) Source(workload.CopyID, state.Data, topology.Lineage) (s Source, _ error) {
 	p.locked(func() { s = Source{Dir: p.dir, Lineage: p.lineage} })
 	return s, nil
 }
 
-func (p *pair) Advance(workload.CopyID, topology.Data) (l topology.Lineage, _ error) {
+func (p *pair) Advance(workload.CopyID, state.Data) (l topology.Lineage, _ error) {
 	p.locked(func() { p.lineage = p.lineage.Next(); l = p.lineage })
 	return l, nil
 }
 
-func (p *pair) Overwrites(_ topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
+func (p *pair) Overwrites(_ state.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
 	return topology.Lineage(held.Label).Compare(arriving).IsLinearHistory()
 }
 
@@ -177,15 +178,15 @@ func TestUnassignedMirrorIsSetAsideUnlessARestoreNeedsIt(t *testing.T) {
 		t.Errorf("clear a promised mirror: %v", err)
 	}
 	p.locked(func() { p.promised = false })
-	p.holder.SetAssignments(topology.HostAssignments{})
+	p.holder.SetAssignments(state.HostAssignments{})
 	waittest.Until(t, "the mirror is set aside", func() bool { return len(p.setAside()) > 0 })
 	p.has(p.setAside()[0], "data/row", "first")
 }
 
 func TestRestoreStopsSyncingAndTakesOverTheMirror(t *testing.T) {
 	p := newPair(t)
-	recovery := topology.TransferOrder{App: db.App, Transfer: topology.Transfer{Source: topology.Source{Holder: p.order.Holder}}}
-	p.holder.SetAssignments(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}, Transfers: []topology.TransferOrder{recovery}})
+	recovery := state.TransferOrder{App: db.App, Transfer: state.Transfer{Source: state.Source{Holder: p.order.Holder}}}
+	p.holder.SetAssignments(state.HostAssignments{Mirrors: []state.MirrorOrder{p.order}, Transfers: []state.TransferOrder{recovery}})
 	p.write("data/row", "of a home that returns")
 	if err := p.round(); !errors.Is(err, errRecovering) {
 		t.Errorf("a round during a recovery: %v", err)
@@ -273,7 +274,7 @@ func TestFinalSyncFollowsEachStop(t *testing.T) {
 func TestStoppedCopyIsNotMarkedMirroredIfItsLastSyncFails(t *testing.T) {
 	p := newPair(t)
 	p.home.CopiesWithoutWriters(func(workload.CopyID) (uint64, bool) { return 1, true })
-	serve, err := p.home.MirrorUpdateHandler(topology.Holder{Host: "holder", ID: 7}, db)
+	serve, err := p.home.MirrorUpdateHandler(state.Holder{Host: "holder", ID: 7}, db)
 	p.must(err)
 
 	answer := httptest.NewRecorder()
@@ -285,7 +286,7 @@ func TestStoppedCopyIsNotMarkedMirroredIfItsLastSyncFails(t *testing.T) {
 
 func TestMirrorIsServedOnlyToItsAssignedHost(t *testing.T) {
 	p := newPair(t)
-	for _, holder := range []topology.Holder{{Host: "other", ID: 7}, {Host: "holder", ID: 6}} {
+	for _, holder := range []state.Holder{{Host: "other", ID: 7}, {Host: "holder", ID: 6}} {
 		if _, err := p.home.MirrorUpdateHandler(holder, db); !errors.Is(err, ErrNotOrdered) {
 			t.Errorf("%v: %v", holder, err)
 		}

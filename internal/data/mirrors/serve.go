@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -21,13 +22,13 @@ var ErrNotOrdered = errors.New("that host holds no such mirror of a copy here")
 // stoppedPause replaces max_pause for a copy that has stopped, because a long pause then delays nothing.
 const stoppedPause = 10 * time.Minute
 
-func senderName(o topology.MirrorOrder) string { return mirrorKeyOf(o).String() + "." + o.Holder.Host }
+func senderName(o state.MirrorOrder) string { return mirrorKeyOf(o).String() + "." + o.Holder.Host }
 
 // MirrorUpdateHandler returns the HTTP handler that serves one round of a local copy's mirror to its holder. The current
 // assignments must name that host as the holder of the mirror.
-func (mgr *Manager) MirrorUpdateHandler(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
+func (mgr *Manager) MirrorUpdateHandler(holder state.Holder, id workload.CopyID) (http.Handler, error) {
 	s, _ := mgr.currentAssignments()
-	i := slices.IndexFunc(s.Mirrors, func(o topology.MirrorOrder) bool {
+	i := slices.IndexFunc(s.Mirrors, func(o state.MirrorOrder) bool {
 		return o.Home == mgr.cfg.Host && o.Holder == holder && workload.CopyID(o.Copy) == id
 	})
 	if i < 0 {
@@ -41,7 +42,7 @@ func (mgr *Manager) MirrorUpdateHandler(holder topology.Holder, id workload.Copy
 			return mgr.cfg.Pause(ctx, []workload.CopyID{id}, limit)
 		},
 	}
-	if mgr.hasNoWriters(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
+	if mgr.hasNoWriters(o.Copy) || slices.ContainsFunc(s.Transfers, func(x state.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
 		capture.MaxPause = stoppedPause
 	}
 
@@ -58,7 +59,7 @@ func (mgr *Manager) MirrorUpdateHandler(holder topology.Holder, id workload.Copy
 
 // serveRound sends one round to the holder that made the request. It returns an error only if it has written no
 // response.
-func (mgr *Manager) serveRound(w http.ResponseWriter, r *http.Request, assignment topology.MirrorOrder, snapshotOpts transfer.SnapshotOptions) error {
+func (mgr *Manager) serveRound(w http.ResponseWriter, r *http.Request, assignment state.MirrorOrder, snapshotOpts transfer.SnapshotOptions) error {
 	id, begun := workload.CopyID(assignment.Copy), time.Now()
 	from, err := mgr.cfg.Owner.Source(id, assignment.Data, topology.ParseLineage(r.Header.Get(transfer.HeaderLabel)))
 	if err != nil {

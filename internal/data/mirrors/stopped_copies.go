@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -22,7 +23,7 @@ type periodWithoutWrites struct {
 // CopiesWithoutWriters lists the mirrored local copies whose data is not being written, and since when. For each copy, the callback must
 // report whether all processes that write to its data have stopped. The callback also returns a counter that changes with
 // each start of such a process, which reveals a brief run between two checks.
-func (mgr *Manager) CopiesWithoutWriters(writersStopped func(workload.CopyID) (runs uint64, ok bool)) (list []topology.CopyRest) {
+func (mgr *Manager) CopiesWithoutWriters(writersStopped func(workload.CopyID) (runs uint64, ok bool)) (list []state.CopyRest) {
 	s, _ := mgr.currentAssignments()
 	periods := map[topology.CopyKey]periodWithoutWrites{}
 	for _, o := range s.Mirrors {
@@ -36,11 +37,11 @@ func (mgr *Manager) CopiesWithoutWriters(writersStopped func(workload.CopyID) (r
 
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
-	for _, key := range slices.SortedFunc(maps.Keys(periods), topology.CompareKeys) {
+	for _, key := range slices.SortedFunc(maps.Keys(periods), state.CompareKeys) {
 		if old, ok := mgr.quietPeriods[key]; ok && old.runs == periods[key].runs {
 			periods[key] = old
 		}
-		list = append(list, topology.CopyRest{Copy: key, Since: periods[key].since.UnixMilli()})
+		list = append(list, state.CopyRest{Copy: key, Since: periods[key].since.UnixMilli()})
 	}
 	mgr.quietPeriods = periods
 	return list
@@ -73,7 +74,7 @@ func (mgr *Manager) AllStoppedCopiesMirrored() bool {
 
 // TriggerFinalUpdates triggers a final round of the mirrors of the given copies, which have stopped writing. The leader asks for these
 // rounds. Fetch does not block.
-func (mgr *Manager) TriggerFinalUpdates(stoppedCopies []topology.CopyRest) {
+func (mgr *Manager) TriggerFinalUpdates(stoppedCopies []state.CopyRest) {
 	for _, r := range stoppedCopies {
 		for n, h := range mgr.allLocalMirrors() {
 			h.mu.Lock()

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
@@ -19,7 +19,7 @@ import (
 
 // whyNothingRuns returns why a proof must only compare the files. It returns "" if the proof may start a scratch copy,
 // which runs the app or, with verify.files_only, only the command.
-func (t *Prover) whyNothingRuns(order topology.ProofOrder) string {
+func (t *Prover) whyNothingRuns(order state.ProofOrder) string {
 	app, verify := order.Assignment.Spec, order.Backup.Verify
 	if scratchcopy.TestsFiles(verify) {
 		return cmp.Or(scratchcopy.WhyCommandCannotRun(app, verify), t.whyHostCannotIsolate(scratchcopy.ForFileTest(app)))
@@ -31,7 +31,7 @@ func (t *Prover) whyNothingRuns(order topology.ProofOrder) string {
 }
 
 // whyAppIsNotStarted returns the reason in an app's declaration for which a proof does not start the app, or "".
-func whyAppIsNotStarted(order topology.ProofOrder) string {
+func whyAppIsNotStarted(order state.ProofOrder) string {
 	return cmp.Or(order.FilesOnly, scratchcopy.WhyAppIsNotStarted(order.Assignment.Spec, order.Backup.Verify))
 }
 

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -38,7 +39,7 @@ type Config struct {
 	// The Prover owns the directory and creates it when needed.
 	ImageDir string
 
-	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
+	Repository func(context.Context, state.TargetOrder) (restic.Repository, error)
 	HostPath   func(intent.Mount) (b workload.Bind, ok bool, err error)
 	// Hidden lists the subdirectories of dir that must be masked when dir is mounted into a container. Symbolic links in dir
 	// must already be resolved.
@@ -48,7 +49,7 @@ type Config struct {
 	// LastBackup asks the leader for the state of a copy's backups.
 	LastBackup func(context.Context, topology.CopyKey) (topology.BackupStatus, error)
 	// Report sends the result of a proof to the leader.
-	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
+	Report func(ctx context.Context, id uint64, result state.ProofResult) error
 	Logger *slog.Logger
 }
 
@@ -58,7 +59,7 @@ type Prover struct {
 	wake chan struct{} // cap 1: the assignments have changed
 
 	mu       sync.Mutex
-	assigned topology.HostAssignments
+	assigned state.HostAssignments
 	running  uint64 // ID of the most recently started proof
 	cancel   context.CancelFunc
 }
@@ -69,10 +70,10 @@ func New(cfg Config) *Prover {
 }
 
 // SetAssignments replaces this host's assignments. It cancels the proof in progress if the new assignments no longer list it.
-func (t *Prover) SetAssignments(assigned topology.HostAssignments) {
+func (t *Prover) SetAssignments(assigned state.HostAssignments) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.assigned = assigned; !slices.ContainsFunc(assigned.Proofs, func(o topology.ProofOrder) bool { return o.ID == t.running }) {
+	if t.assigned = assigned; !slices.ContainsFunc(assigned.Proofs, func(o state.ProofOrder) bool { return o.ID == t.running }) {
 		t.cancel()
 	}
 	wakeup.Send(t.wake)
@@ -96,7 +97,7 @@ func (t *Prover) Run(ctx context.Context) error {
 
 // beginNextProof marks the first assigned proof as running, or returns false if there is none. The returned context is
 // cancelled when the leader withdraws that test.
-func (t *Prover) beginNextProof(ctx context.Context) (proofCtx context.Context, assigned topology.HostAssignments, found bool) {
+func (t *Prover) beginNextProof(ctx context.Context) (proofCtx context.Context, assigned state.HostAssignments, found bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.assigned.Proofs) == 0 {
@@ -109,7 +110,7 @@ func (t *Prover) beginNextProof(ctx context.Context) (proofCtx context.Context, 
 
 // runProofAndReport runs the first assigned proof and reports the result to the leader. It repeats the report until ctx
 // ends, which happens when the leader withdraws the proof.
-func (t *Prover) runProofAndReport(ctx context.Context, assigned topology.HostAssignments) {
+func (t *Prover) runProofAndReport(ctx context.Context, assigned state.HostAssignments) {
 	order := assigned.Proofs[0]
 	result, err := t.runProof(ctx, assigned, order)
 	if t.removeScratchFiles(); err != nil {

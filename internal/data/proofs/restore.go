@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
@@ -30,7 +30,7 @@ import (
 const proofTimeout = 24 * time.Hour
 
 // runProof restores a backup and tests the app on it. It leaves the files for the caller to remove.
-func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder) (result topology.ProofResult, err error) {
+func (t *Prover) runProof(ctx context.Context, assigned state.HostAssignments, order state.ProofOrder) (result state.ProofResult, err error) {
 	key := order.Assignment.Placement.Key()
 	repo, backup, err := t.findBackup(ctx, assigned, order)
 	if err != nil {
@@ -38,7 +38,7 @@ func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments
 	}
 	var entries int64
 	if err := repo.Files(ctx, backup.ID, "", true, func(restic.File) error { entries++; return nil }); err != nil {
-		return topology.ProofResult{Snapshot: backup.ID}, fmt.Errorf("backup %s: %w", backup.ID, err)
+		return state.ProofResult{Snapshot: backup.ID}, fmt.Errorf("backup %s: %w", backup.ID, err)
 	}
 
 	id := workload.CopyID(key).RestoreTestID()
@@ -60,7 +60,7 @@ func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments
 	guarded, stop := disk.guard(ctx)
 	result, err = t.proveBackup(guarded, assigned, order, repo, backup, dir)
 	if noRoom := stop(); err != nil && noRoom != nil {
-		return topology.ProofResult{}, noRoom // the result names no backup, because the backup may be sound
+		return state.ProofResult{}, noRoom // the result names no backup, because the backup may be sound
 	} else if err != nil {
 		err = fmt.Errorf("backup %s: %w", backup.ID, cmp.Or(context.Cause(ctx), err))
 	}
@@ -69,8 +69,8 @@ func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments
 
 // proveBackup restores a backup into dir, and runs a scratch copy on it if it may.
 func (t *Prover) proveBackup(
-	ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string,
-) (result topology.ProofResult, err error) {
+	ctx context.Context, assigned state.HostAssignments, order state.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string,
+) (result state.ProofResult, err error) {
 	result.Snapshot = backup.ID
 	begun := time.Now()
 	restored := func() { result.RestoreMS = time.Since(begun).Milliseconds() }
@@ -101,7 +101,7 @@ func (t *Prover) proveBackup(
 
 // restoreBackup restores a backup into dir. Unless the app is going to start on the files, it also compares them with the backup.
 // It returns why no scratch copy may run, or "".
-func (t *Prover) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, order topology.ProofOrder) (whyNothingRuns string, err error) {
+func (t *Prover) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, order state.ProofOrder) (whyNothingRuns string, err error) {
 	why := t.whyNothingRuns(order)
 	compared := why != "" || scratchcopy.TestsFiles(order.Backup.Verify)
 	if err := repo.RunRestoreTest(ctx, backup, dir, compared); err != nil || why != "" {
@@ -117,7 +117,7 @@ func (t *Prover) restoreBackup(ctx context.Context, repo restic.Repository, back
 }
 
 // findBackup returns the backup that a proof takes. It fails if the copy's last backup is gone from the repository.
-func (t *Prover) findBackup(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder) (restic.Repository, restic.Snapshot, error) {
+func (t *Prover) findBackup(ctx context.Context, assigned state.HostAssignments, order state.ProofOrder) (restic.Repository, restic.Snapshot, error) {
 	target, _ := assigned.Target(order.Backup.To)
 	repo, err := t.cfg.Repository(ctx, target)
 	if err != nil {
@@ -153,7 +153,7 @@ func (t *Prover) findBackup(ctx context.Context, assigned topology.HostAssignmen
 }
 
 // prepareRestoredFiles prepares restored files for the app as a real restore does, and fails if there are no files.
-func prepareRestoredFiles(dir string, backup restic.Snapshot, order topology.ProofOrder) error {
+func prepareRestoredFiles(dir string, backup restic.Snapshot, order state.ProofOrder) error {
 	if backup.Dump {
 		if order.Backup.Dump == nil {
 			return errors.New("it is a dump, and the app no longer declares a command that reads it")

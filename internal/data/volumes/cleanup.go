@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -22,7 +23,7 @@ const cleanupInterval = 20 * time.Second
 // recordCopiesThatMayMoveAway writes a .sent file for each copy that may end up on another host, through a move or a recovery
 // from a mirror or backup. The periodic cleanup uses these files to find old directories. It cannot rely on seeing the move
 // in the assignments, because a host can skip intermediate versions of them. Failed writes are retried on the next call.
-func (mgr *Manager) recordCopiesThatMayMoveAway(s topology.HostAssignments) {
+func (mgr *Manager) recordCopiesThatMayMoveAway(s state.HostAssignments) {
 	mayLeave := func(key topology.CopyKey) {
 		if path := mgr.cfg.copyFilePath(workload.CopyID(key), sentSuffix); !exists(path) {
 			mgr.unsavedRecords[path] = transferRecord{App: key.App, N: key.N}
@@ -96,24 +97,24 @@ func (mgr *Manager) cleanUpTransfers(ctx context.Context) {
 }
 
 // isCopyDataMoving reports whether the data of a copy is on its way from or to this host.
-func isCopyDataMoving(s topology.HostAssignments, id workload.CopyID) bool {
-	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.App == id.App && o.N == id.N })
+func isCopyDataMoving(s state.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Transfers, func(o state.TransferOrder) bool { return o.App == id.App && o.N == id.N })
 }
 
 // isMirroredFromHere reports whether a copy has a mirror, and this host is the mirror's source because it has the copy's
 // data.
-func (mgr *Manager) isMirroredFromHere(s topology.HostAssignments, id workload.CopyID) bool {
-	return slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return workload.CopyID(o.Copy) == id && o.Home == mgr.cfg.Host })
+func (mgr *Manager) isMirroredFromHere(s state.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Mirrors, func(o state.MirrorOrder) bool { return workload.CopyID(o.Copy) == id && o.Home == mgr.cfg.Host })
 }
 
 // isBackedUpHere reports whether this host, which has the data of a copy, makes the backups of that copy itself.
-func isBackedUpHere(s topology.HostAssignments, id workload.CopyID) bool {
-	return slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return workload.CopyID(o.Copy) == id })
+func isBackedUpHere(s state.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return workload.CopyID(o.Copy) == id })
 }
 
 // isAssignedHere reports whether a copy is assigned to this host, even if it is stopped.
-func isAssignedHere(s topology.HostAssignments, id workload.CopyID) bool {
-	return slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == id })
+func isAssignedHere(s state.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return workload.CopyID(a.Placement.Key()) == id })
 }
 
 // homes is the leader's answer to which hosts have the data of an app's copies.
@@ -162,10 +163,10 @@ func (mgr *Manager) cleanUpEndedTransfer(ctx context.Context, path string, recor
 		return os.Remove(path)
 	case here && (location.Number == record.ID || location.Number == 0 && metadata.ID <= record.ID && !isAssignedHere(s, id)):
 		// the transfer holds the copy's current data: install it, though the copy does not run
-		return mgr.prepareCopyDataLocked(ctx, id, topology.Data{ID: record.ID, Origin: topology.DataMoved})
+		return mgr.prepareCopyDataLocked(ctx, id, state.Data{ID: record.ID, Origin: state.DataMoved})
 	case location.Number != 0 && location.Number < record.ID: // the move was abandoned and the copy still uses its original data
 		return removeIncomingTransfer(filepath.Dir(path))
-	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool {
+	case slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool {
 		return assignedCopyID(a) == id && (a.Data.ID == record.ID || a.Placement.FilesFrom == record.ID)
 	}):
 		return nil
@@ -182,7 +183,7 @@ func (mgr *Manager) transferRecordPaths() []string {
 }
 
 // removeAbortedTransfers removes the directories of transfers that were aborted before they were complete.
-func (mgr *Manager) removeAbortedTransfers(s topology.HostAssignments) error {
+func (mgr *Manager) removeAbortedTransfers(s state.HostAssignments) error {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	dir := filepath.Join(mgr.cfg.Dir, incomingDir)
@@ -191,7 +192,7 @@ func (mgr *Manager) removeAbortedTransfers(s topology.HostAssignments) error {
 		return nil
 	}
 	for _, e := range list {
-		wanted := slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool {
+		wanted := slices.ContainsFunc(s.Transfers, func(o state.TransferOrder) bool {
 			return mgr.incomingTransferDir(o.ID) == filepath.Join(dir, e.Name())
 		})
 		if !wanted && !exists(filepath.Join(dir, e.Name(), doneFile)) {

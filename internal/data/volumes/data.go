@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -57,7 +58,7 @@ type Config struct {
 	Usage func(workload.CopyID) Usage
 	// Runs reports whether the placed copy is running, and its process was started for this placement rather than an older
 	// one.
-	Runs func(topology.Placement) bool
+	Runs func(state.Placement) bool
 	// Changed is called after a significant change of IncomingTransfers, Checkpoints or Inventory.
 	// It must not block.
 	Changed func()
@@ -84,10 +85,10 @@ type Manager struct {
 	metadata dirMetadataStore
 
 	mu             sync.Mutex
-	assigned       topology.HostAssignments
+	assigned       state.HostAssignments
 	hasAssignments bool // Set was called
 	inbound        map[uint64]*inboundTransfer
-	newCheckpoints []topology.CopyCheckpoint
+	newCheckpoints []state.CopyCheckpoint
 	inventory      Inventory
 }
 
@@ -109,7 +110,7 @@ func New(cfg Config) (*Manager, error) {
 }
 
 // SetAssignments replaces the current assignments.
-func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
+func (mgr *Manager) SetAssignments(s state.HostAssignments) {
 	s.Assignments = WithSharedVolumeOwners(s.Assignments)
 	mgr.mu.Lock()
 	mgr.assigned, mgr.hasAssignments = s, true
@@ -117,7 +118,7 @@ func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
 	wakeup.Send(mgr.wake)
 }
 
-func (mgr *Manager) currentAssignments() (s topology.HostAssignments, ok bool) {
+func (mgr *Manager) currentAssignments() (s state.HostAssignments, ok bool) {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	return mgr.assigned, mgr.hasAssignments
@@ -136,7 +137,7 @@ func (mgr *Manager) Run(ctx context.Context) error {
 			if mgr.detectVolumeChanges() || changed {
 				mgr.updateDataInventory()
 			}
-			if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Data.ID != 0 }) {
+			if slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return a.Data.ID != 0 }) {
 				inspect = time.After(inspectEvery)
 			}
 		}
@@ -155,8 +156,8 @@ func (mgr *Manager) Run(ctx context.Context) error {
 }
 
 // reconcile starts, updates and ends the transfers to this host, and puts completed data in place.
-func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments, pulling *sync.WaitGroup) {
-	wanted := map[uint64]topology.TransferOrder{}
+func (mgr *Manager) reconcile(ctx context.Context, s state.HostAssignments, pulling *sync.WaitGroup) {
+	wanted := map[uint64]state.TransferOrder{}
 	for _, o := range s.Transfers {
 		if o.To == mgr.cfg.Host {
 			wanted[o.ID] = o
@@ -217,7 +218,7 @@ func (mgr *Manager) detectVolumeChanges() bool {
 
 // Checkpoints returns the checkpoints that the mesh has not recorded yet. A checkpoint describes the state of one copy's
 // data on this host.
-func (mgr *Manager) Checkpoints() []topology.CopyCheckpoint {
+func (mgr *Manager) Checkpoints() []state.CopyCheckpoint {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	return mgr.newCheckpoints
@@ -226,7 +227,7 @@ func (mgr *Manager) Checkpoints() []topology.CopyCheckpoint {
 // TransferProgress is the progress of a transfer to this host.
 type TransferProgress struct {
 	ID uint64
-	topology.TransferObs
+	state.TransferObs
 }
 
 // IncomingTransfers returns the progress of the transfers to this host, ordered by ID.

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -30,27 +31,27 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestDataPreparationStepsBeforeAStart(t *testing.T) {
-	data := func(id uint64, origin topology.DataOrigin) topology.Data {
-		return topology.Data{ID: id, Origin: origin}
+	data := func(id uint64, origin state.DataOrigin) state.Data {
+		return state.Data{ID: id, Origin: origin}
 	}
 	for _, c := range []struct {
 		name    string
-		want    topology.Data
+		want    state.Data
 		held    uint64
 		brought bool
 		step    dataPrepStep
 	}{
-		{"no volumes", topology.Data{}, 7, false, stepNone},
-		{"the same data", data(7, topology.DataMoved), 7, false, stepNone},
-		{"first data", data(7, topology.DataFound), 0, false, stepAdopt},
-		{"volumes declared anew", data(9, topology.DataFound), 7, false, stepAdopt},
-		{"begins empty", data(9, topology.DataEmpty), 7, false, stepClear},
-		{"begins empty, nothing known", data(9, topology.DataEmpty), 0, false, stepClear},
-		{"came with it", data(9, topology.DataMoved), 7, true, stepInstall},
-		{"it did not come", data(9, topology.DataMoved), 7, false, stepDataLost},
-		{"placed, and a crash before that was noted", data(9, topology.DataMoved), 9, true, stepInstall},
+		{"no volumes", state.Data{}, 7, false, stepNone},
+		{"the same data", data(7, state.DataMoved), 7, false, stepNone},
+		{"first data", data(7, state.DataFound), 0, false, stepAdopt},
+		{"volumes declared anew", data(9, state.DataFound), 7, false, stepAdopt},
+		{"begins empty", data(9, state.DataEmpty), 7, false, stepClear},
+		{"begins empty, nothing known", data(9, state.DataEmpty), 0, false, stepClear},
+		{"came with it", data(9, state.DataMoved), 7, true, stepInstall},
+		{"it did not come", data(9, state.DataMoved), 7, false, stepDataLost},
+		{"placed, and a crash before that was noted", data(9, state.DataMoved), 9, true, stepInstall},
 	} {
-		if got := nextDataPrepStep(topology.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
+		if got := nextDataPrepStep(state.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
 			t.Errorf("%s: step %d, want %d", c.name, got, c.step)
 		}
 	}
@@ -122,7 +123,7 @@ func (n *net) start(h *host) {
 		Earlier: func(workload.CopyID, uint64, func() error) error { return nil },
 		Retired: func(workload.CopyID, func() error) error { return nil }, HasFiles: func(workload.CopyID) bool { return false },
 		Usage: func(workload.CopyID) Usage { return Usage{} },
-		Runs:  func(topology.Placement) bool { return false },
+		Runs:  func(state.Placement) bool { return false },
 		Changed: func() {
 			select {
 			case h.changed <- struct{}{}:
@@ -165,7 +166,7 @@ func (h *host) put(t *testing.T, text string) {
 }
 
 // until waits for a report about a transfer.
-func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool) {
+func (h *host) until(t *testing.T, id uint64, ok func(state.TransferObs) bool) {
 	t.Helper()
 	late := time.After(waittest.Timeout)
 	for {
@@ -182,39 +183,39 @@ func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool
 	}
 }
 
-func synced(o topology.TransferObs) bool { return o.Synced }
-func done(o topology.TransferObs) bool   { return o.Done }
+func synced(o state.TransferObs) bool { return o.Synced }
+func done(o state.TransferObs) bool   { return o.Done }
 
 // slice returns the assignments of a host.
-func slice(data topology.Data, orders ...topology.TransferOrder) topology.HostAssignments {
-	s := topology.HostAssignments{Transfers: orders}
+func slice(data state.Data, orders ...state.TransferOrder) state.HostAssignments {
+	s := state.HostAssignments{Transfers: orders}
 	if data.ID != 0 {
-		s.Assignments = []topology.Assignment{{Placement: topology.Placement{App: "db"}, Data: data}}
+		s.Assignments = []state.Assignment{{Placement: state.Placement{App: "db"}, Data: data}}
 	}
 	return s
 }
 
-func order(id uint64, from, to string, final bool) topology.TransferOrder {
-	return topology.TransferOrder{App: "db", Transfer: topology.Transfer{ID: id, From: from, To: to, Final: final}}
+func order(id uint64, from, to string, final bool) state.TransferOrder {
+	return state.TransferOrder{App: "db", Transfer: state.Transfer{ID: id, From: from, To: to, Final: final}}
 }
 
 // move takes the data of db/0 from one host to another, which then has it.
-func (n *net) move(id uint64, has topology.Data, from, to *host, last string) topology.Data {
+func (n *net) move(id uint64, has state.Data, from, to *host, last string) state.Data {
 	n.t.Helper()
 	o := order(id, from.name, to.name, false)
 	from.SetAssignments(slice(has, o))
-	to.SetAssignments(slice(topology.Data{}, o))
+	to.SetAssignments(slice(state.Data{}, o))
 	to.until(n.t, id, synced)
 	// Run writes the note that tidy needs, and the transfer does not wait for Run.
 	waittest.Until(n.t, "host "+from.name+" notes the transfer", func() bool { return exists(from.cfg.copyFilePath(db, sentSuffix)) })
 	from.put(n.t, last) // the copy's last write
 	o.Final = true
 	from.SetAssignments(slice(has, o))
-	to.SetAssignments(slice(topology.Data{}, o))
+	to.SetAssignments(slice(state.Data{}, o))
 	to.until(n.t, id, done)
-	moved := topology.Data{ID: id, Origin: topology.DataMoved}
+	moved := state.Data{ID: id, Origin: state.DataMoved}
 	n.where["db"] = to.name
-	from.SetAssignments(slice(topology.Data{}))
+	from.SetAssignments(slice(state.Data{}))
 	to.SetAssignments(slice(moved))
 	if err := to.PrepareCopyData(context.Background(), db, moved); err != nil {
 		n.t.Fatal(err)
@@ -226,7 +227,7 @@ func (n *net) move(id uint64, has topology.Data, from, to *host, last string) to
 func TestDataMovesToAnotherHostAndBack(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := n.hosts["a"], n.hosts["b"]
-	first := topology.Data{ID: 5}
+	first := state.Data{ID: 5}
 	a.put(t, "one")
 	if err := a.PrepareCopyData(t.Context(), db, first); err != nil {
 		t.Fatal(err)
@@ -257,18 +258,18 @@ func TestCopyWithMissingDataDoesNotStartEmpty(t *testing.T) {
 	n := newNet(t, "a")
 	a := n.hosts["a"]
 	a.put(t, "old")
-	err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 10, Origin: topology.DataMoved})
+	err := a.PrepareCopyData(t.Context(), db, state.Data{ID: 10, Origin: state.DataMoved})
 	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "its data is") || strings.Contains(err.Error(), "--empty") {
 		t.Errorf("got %v", err)
 	}
-	if err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
+	if err := a.PrepareCopyData(t.Context(), db, state.Data{ID: 11, Origin: state.DataEmpty}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(a.file(t)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("it begins with a file: %v", err)
 	}
 	a.put(t, "new")
-	if err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
+	if err := a.PrepareCopyData(t.Context(), db, state.Data{ID: 11, Origin: state.DataEmpty}); err != nil {
 		t.Fatal(err)
 	}
 	a.has(t, "new")
@@ -277,7 +278,7 @@ func TestCopyWithMissingDataDoesNotStartEmpty(t *testing.T) {
 func TestDataIsServedOnlyToTheTransferDestination(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
 	a := n.hosts["a"]
-	a.SetAssignments(slice(topology.Data{ID: 5}, order(10, "a", "b", false)))
+	a.SetAssignments(slice(state.Data{ID: 5}, order(10, "a", "b", false)))
 	if _, err := a.OutgoingTransferHandler(t.Context(), "b", 10); err != nil {
 		t.Errorf("host b is refused: %v", err)
 	}
@@ -296,46 +297,46 @@ func TestTransferSurvivesRestartsOfBothAgents(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := n.hosts["a"], n.hosts["b"]
 	a.put(t, "one")
-	o, first := order(10, "a", "b", false), topology.Data{ID: 5}
+	o, first := order(10, "a", "b", false), state.Data{ID: 5}
 	a.SetAssignments(slice(first, o))
 	a.broken.Store(true)
-	b.SetAssignments(slice(topology.Data{}, o))
+	b.SetAssignments(slice(state.Data{}, o))
 	<-a.asked
 	a.broken.Store(false)
-	b.until(t, 10, func(o topology.TransferObs) bool { return o.Synced && o.Why == "" })
+	b.until(t, 10, func(o state.TransferObs) bool { return o.Synced && o.Why == "" })
 	o.Final = true
 	for _, h := range []*host{a, b} {
 		h.stop()
 		n.start(h)
 	}
 	a.SetAssignments(slice(first, o))
-	b.SetAssignments(slice(topology.Data{}, o))
+	b.SetAssignments(slice(state.Data{}, o))
 	b.until(t, 10, done)
 	b.stop()
 	n.start(b)
-	b.SetAssignments(slice(topology.Data{}, o))
+	b.SetAssignments(slice(state.Data{}, o))
 	b.until(t, 10, done)
 	// The data is put in place even if the copy leaves the assignments before it starts.
 	n.where["db"] = "b"
-	b.SetAssignments(slice(topology.Data{}))
+	b.SetAssignments(slice(state.Data{}))
 	b.cleanUpTransfers(t.Context())
 	b.has(t, "one")
 }
 
 // A copy that a lower count has removed has no assignment. A backup right after its restore must find the files all the same.
 func TestMovedDataOfAScaledAwayCopyIsAvailableToMirrorAndBackup(t *testing.T) {
-	key, moved := topology.CopyKey(db), topology.Data{ID: 10, Origin: topology.DataMoved}
-	for name, after := range map[string]topology.HostAssignments{
-		"mirror": {Mirrors: []topology.MirrorOrder{{Copy: key, Home: "b", Data: moved}}},
-		"backup": {Backups: []topology.BackupOrder{{Copy: key, Data: moved}}},
+	key, moved := topology.CopyKey(db), state.Data{ID: 10, Origin: state.DataMoved}
+	for name, after := range map[string]state.HostAssignments{
+		"mirror": {Mirrors: []state.MirrorOrder{{Copy: key, Home: "b", Data: moved}}},
+		"backup": {Backups: []state.BackupOrder{{Copy: key, Data: moved}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNet(t, "a", "b")
 			a, b := n.hosts["a"], n.hosts["b"]
 			a.put(t, "one")
 			o := order(moved.ID, "a", "b", true)
-			a.SetAssignments(slice(topology.Data{ID: 5}, o))
-			b.SetAssignments(slice(topology.Data{}, o))
+			a.SetAssignments(slice(state.Data{ID: 5}, o))
+			b.SetAssignments(slice(state.Data{}, o))
 			b.until(t, moved.ID, done)
 
 			b.stop() // the periodic cleanup would install the data too, but later
@@ -354,15 +355,15 @@ func TestCancelledTransferLeavesNoFiles(t *testing.T) {
 	n.where["db"] = "a"
 	for _, final := range []bool{false, true} {
 		o := order(10, "a", "b", final)
-		a.SetAssignments(slice(topology.Data{ID: 5}, o))
-		b.SetAssignments(slice(topology.Data{}, o))
+		a.SetAssignments(slice(state.Data{ID: 5}, o))
+		b.SetAssignments(slice(state.Data{}, o))
 		if b.until(t, 10, synced); final {
 			b.until(t, 10, done)
 		}
-		b.SetAssignments(slice(topology.Data{}))
+		b.SetAssignments(slice(state.Data{}))
 		b.stop() // either this Run or the next handles the assignments
 		n.start(b)
-		b.SetAssignments(slice(topology.Data{}))
+		b.SetAssignments(slice(state.Data{}))
 		b.cleanUpTransfers(t.Context())
 		if list, _ := os.ReadDir(filepath.Join(b.apps, DirName, incomingDir)); len(list) > 0 {
 			t.Errorf("final %t: %v is left", final, list)
@@ -415,7 +416,7 @@ func TestOnlyPersistentTransferErrorsAreReported(t *testing.T) {
 // A directory in the place of the note stands in for a disk that is full during the move.
 func TestSourceIsCleanedUpAfterAFailedMetadataWrite(t *testing.T) {
 	n := newNet(t, "a", "b")
-	a, b, first := n.hosts["a"], n.hosts["b"], topology.Data{ID: 5}
+	a, b, first := n.hosts["a"], n.hosts["b"], state.Data{ID: 5}
 	a.put(t, "one")
 	note := a.cfg.copyFilePath(db, sentSuffix)
 	if err := errors.Join(a.PrepareCopyData(t.Context(), db, first), os.MkdirAll(note+"/x", 0o700)); err != nil {
@@ -424,7 +425,7 @@ func TestSourceIsCleanedUpAfterAFailedMetadataWrite(t *testing.T) {
 	n.move(10, first, a, b, "two")
 	waittest.For(t, "make room", func() error { return os.Rename(note, note+".gone") })
 	waittest.Until(t, "the old directory is gone", func() bool {
-		a.SetAssignments(slice(topology.Data{}))
+		a.SetAssignments(slice(state.Data{}))
 		a.cleanUpTransfers(t.Context())
 		return !exists(a.file(t))
 	})
@@ -432,8 +433,8 @@ func TestSourceIsCleanedUpAfterAFailedMetadataWrite(t *testing.T) {
 
 func TestRestoreIsNotSuggestedForAClusterMember(t *testing.T) {
 	for _, peers := range []bool{false, true} {
-		member := topology.Assignment{Placement: topology.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
-		k := Manager{assigned: topology.HostAssignments{Assignments: []topology.Assignment{member}, Backups: []topology.BackupOrder{{Copy: member.Placement.Key()}}}}
+		member := state.Assignment{Placement: state.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
+		k := Manager{assigned: state.HostAssignments{Assignments: []state.Assignment{member}, Backups: []state.BackupOrder{{Copy: member.Placement.Key()}}}}
 		if r := k.missingDataRemedies(workload.CopyID{App: "db"}); r.Backup == peers {
 			t.Errorf("peers = %t%s", peers, r)
 		}

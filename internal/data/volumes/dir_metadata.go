@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -31,9 +32,9 @@ const (
 
 // copyDirMetadata is the content of the file that records which data a copy's directory holds.
 type copyDirMetadata struct {
-	ID         uint64              `json:"id"` // ID of the data in the directory (topology.Data.ID); 0 if unknown
-	Checkpoint topology.Checkpoint `json:"checkpoint"`
-	Lineage    topology.Lineage    `json:"lineage,omitempty"` // identity and history of the data; empty while a volume is missing
+	ID         uint64           `json:"id"` // ID of the data in the directory (state.Data.ID); 0 if unknown
+	Checkpoint state.Checkpoint `json:"checkpoint"`
+	Lineage    topology.Lineage `json:"lineage,omitempty"` // identity and history of the data; empty while a volume is missing
 }
 
 // dirMetadataStore manages one small metadata file for each copy, which says what data the copy's directory holds. Comparing it
@@ -46,15 +47,15 @@ type dirMetadataStore struct {
 
 // assignmentWithData finds the assignment that has both the given copy and the given data. If there is none, it returns a stub
 // with only those two set.
-func assignmentWithData(s topology.HostAssignments, id workload.CopyID, wantedData topology.Data) topology.Assignment {
-	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id && a.Data == wantedData })
+func assignmentWithData(s state.HostAssignments, id workload.CopyID, wantedData state.Data) state.Assignment {
+	i := slices.IndexFunc(s.Assignments, func(a state.Assignment) bool { return assignedCopyID(a) == id && a.Data == wantedData })
 	if i < 0 {
-		return topology.Assignment{Placement: topology.Placement{App: id.App, N: id.N}, Data: wantedData}
+		return state.Assignment{Placement: state.Placement{App: id.App, N: id.N}, Data: wantedData}
 	}
 	return s.Assignments[i]
 }
 
-func assignedCopyID(a topology.Assignment) workload.CopyID { return workload.CopyID(a.Placement.Key()) }
+func assignedCopyID(a state.Assignment) workload.CopyID { return workload.CopyID(a.Placement.Key()) }
 
 // readFromDisk reads the metadata file of a copy's data directory. It returns the zero value if the file is missing or
 // unreadable.
@@ -105,7 +106,7 @@ func (ms *dirMetadataStore) saveNextDataVersion(id workload.CopyID, m copyDirMet
 
 // read returns the metadata of a copy's data directory. If the file is missing or damaged, it is rebuilt from what this host
 // last reported to the leader. That is safe because such a report proves that the data was on this host.
-func (ms *dirMetadataStore) read(a topology.Assignment) (m copyDirMetadata, err error) {
+func (ms *dirMetadataStore) read(a state.Assignment) (m copyDirMetadata, err error) {
 	path := ms.cfg.copyFilePath(assignedCopyID(a), idSuffix)
 	err = durable.Read(path, fileFormat, &m)
 	damaged := errors.Is(err, durable.ErrDamaged)
@@ -126,10 +127,10 @@ func (ms *dirMetadataStore) read(a topology.Assignment) (m copyDirMetadata, err 
 
 // refreshFromVolumes inspects a copy's volumes, and rewrites its metadata file if anything has changed. A copy that is about to start
 // always counts as a change. The returned metadata is valid even if it could not be saved.
-func (ms *dirMetadataStore) refreshFromVolumes(a topology.Assignment, saved copyDirMetadata, copyIsStarting bool) (copyDirMetadata, error) {
+func (ms *dirMetadataStore) refreshFromVolumes(a state.Assignment, saved copyDirMetadata, copyIsStarting bool) (copyDirMetadata, error) {
 	id, leaderCheckpoint, c, lineage := assignedCopyID(a), a.Checkpoint, saved.Checkpoint, saved.Lineage
 	if saved.ID != a.Data.ID {
-		c, lineage = topology.Checkpoint{}, ""
+		c, lineage = state.Checkpoint{}, ""
 	}
 
 	// The version on disk is older than, or different from, the one that this host last reported to the leader. So the disk
@@ -171,12 +172,12 @@ func (ms *dirMetadataStore) refreshFromVolumes(a topology.Assignment, saved copy
 	return m, err
 }
 
-func newDataLoss(why string) topology.Loss { return topology.Loss{Nonce: rand.Uint32(), Why: why} }
+func newDataLoss(why string) state.Loss { return state.Loss{Nonce: rand.Uint32(), Why: why} }
 
 // recordFilledAndLostVolumes records in the given checkpoint which volumes contain files, and which have lost their directory. A lost
 // volume counts as recovered only once it contains files. An empty directory is not enough, because the driver may simply
 // have recreated it.
-func (ms *dirMetadataStore) recordFilledAndLostVolumes(id workload.CopyID, app intent.App, c topology.Checkpoint) topology.Checkpoint {
+func (ms *dirMetadataStore) recordFilledAndLostVolumes(id workload.CopyID, app intent.App, c state.Checkpoint) state.Checkpoint {
 	before := c
 	c.Filled, c.Missing = "", ""
 	for _, dir := range app.VolumeDirs() {
@@ -217,8 +218,8 @@ func readOneDirEntry(dir string) error {
 // A version is returned only after it is saved locally. If the leader knew a version that the disk lacks, a restarted agent
 // would wrongly conclude that the disk had been rolled back.
 func (ms *dirMetadataStore) refreshAllCopies(
-	s topology.HostAssignments, hasArrived func(workload.CopyID, topology.Data) bool,
-) (checkpoints []topology.CopyCheckpoint) {
+	s state.HostAssignments, hasArrived func(workload.CopyID, state.Data) bool,
+) (checkpoints []state.CopyCheckpoint) {
 	for id, at := range ms.sizedAt {
 		if time.Since(at) >= checkpointEvery {
 			delete(ms.sizedAt, id)
@@ -232,14 +233,14 @@ func (ms *dirMetadataStore) refreshAllCopies(
 		m, err := ms.read(a)
 		// The metadata file is normally created when a copy starts. Create it here if a running copy has just been given its
 		// first volume.
-		adopt := m.ID < a.Data.ID && a.Data.Origin == topology.DataFound && ms.cfg.Runs(a.Placement)
+		adopt := m.ID < a.Data.ID && a.Data.Origin == state.DataFound && ms.cfg.Runs(a.Placement)
 		if err != nil || m.ID != a.Data.ID && !adopt {
 			continue // the metadata is unreadable or for other data; the copy's next start deals with it
 		}
 		if m, err = ms.refreshFromVolumes(a, m, false); err != nil {
 			ms.cfg.Logger.Debug("save a checkpoint", "error", err)
 		} else if m.Checkpoint.Serial > a.Checkpoint.Serial {
-			checkpoints = append(checkpoints, topology.CopyCheckpoint{Copy: a.Placement.Key(), Data: m.ID, Checkpoint: m.Checkpoint})
+			checkpoints = append(checkpoints, state.CopyCheckpoint{Copy: a.Placement.Key(), Data: m.ID, Checkpoint: m.Checkpoint})
 		}
 	}
 	return checkpoints

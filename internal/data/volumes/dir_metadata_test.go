@@ -8,21 +8,21 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // The marker is compared with the mesh's checkpoint, and both with the directory.
 func TestDataLossIsDetectedByComparingDiskAndMeshCheckpoints(t *testing.T) {
-	at := func(serial uint64, nonce uint32) topology.Checkpoint {
-		return topology.Checkpoint{Serial: serial, Nonce: nonce, Filled: "state"}
+	at := func(serial uint64, nonce uint32) state.Checkpoint {
+		return state.Checkpoint{Serial: serial, Nonce: nonce, Filled: "state"}
 	}
 	wasMissing := at(5, 1)
 	wasMissing.Missing = "state"
 	for _, c := range []struct {
 		name          string
-		held          topology.Checkpoint
+		held          state.Checkpoint
 		dirs, onLoss  string
 		serial        uint64
 		loss, missing bool
@@ -45,7 +45,7 @@ func TestDataLossIsDetectedByComparingDiskAndMeshCheckpoints(t *testing.T) {
 		if err := os.MkdirAll(filepath.Join(apps, "db/0", c.dirs), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		a := assignmentWithData(topology.HostAssignments{}, db, topology.Data{ID: 7})
+		a := assignmentWithData(state.HostAssignments{}, db, state.Data{ID: 7})
 		a.Spec.Volumes, a.Checkpoint = map[string]intent.Volume{"data": {OnLoss: c.onLoss}}, at(5, 1)
 		m, err := ms.refreshFromVolumes(a, copyDirMetadata{ID: 7, Checkpoint: c.held}, false)
 		if got := m.Checkpoint; err != nil || got.Serial != c.serial || (got.Loss.Why != "") != c.loss ||

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
@@ -60,9 +60,9 @@ func resolveVolumePath(app intent.App, p string) (dir, inside string, err error)
 }
 
 // localAssignment returns the assignment of a copy, and whether its data is moving.
-func (mgr *Manager) localAssignment(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
+func (mgr *Manager) localAssignment(id workload.CopyID) (a state.Assignment, moving bool, err error) {
 	s, _ := mgr.currentAssignments()
-	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id })
+	i := slices.IndexFunc(s.Assignments, func(a state.Assignment) bool { return assignedCopyID(a) == id })
 	if i < 0 {
 		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, mgr.cfg.Host, id.App)
 	}
@@ -72,7 +72,7 @@ func (mgr *Manager) localAssignment(id workload.CopyID) (a topology.Assignment, 
 // prepareCopyDir readies a copy's directory before a user uploads or downloads files. It removes stale data and installs
 // newly transferred data, as starting the copy would. Otherwise a download could return the wrong data, and an upload could
 // be wiped by the next start.
-func (mgr *Manager) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
+func (mgr *Manager) prepareCopyDir(ctx context.Context, a state.Assignment) error {
 	id := assignedCopyID(a)
 	if err := mgr.ClaimCopyDir(ctx, id, a.Created); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (mgr *Manager) writeFiles(ctx context.Context, id workload.CopyID, p string
 
 // flushUploadedFiles syncs a volume's directory after an upload. Pass the copy's assignment from before the upload. It fails
 // if the copy's data has been moved or replaced since then.
-func (mgr *Manager) flushUploadedFiles(a topology.Assignment, dir string) error {
+func (mgr *Manager) flushUploadedFiles(a state.Assignment, dir string) error {
 	id := assignedCopyID(a)
 	if current, moving, err := mgr.localAssignment(id); err != nil || moving || current.Data != a.Data || current.Created != a.Created {
 		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
@@ -226,7 +226,7 @@ func (mgr *Manager) openVolume(id workload.CopyID, dir string) (*os.Root, error)
 
 // makeVolume creates the directory of a volume. The callback fill writes the content, and closes its argument. The directory
 // appears in one rename, so that a partly restored volume still counts as missing.
-func (mgr *Manager) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
+func (mgr *Manager) makeVolume(a state.Assignment, dir string, fill func(*os.Root) error) error {
 	copyDir, err := mgr.makeCopyDir(a)
 	if err != nil {
 		return fmt.Errorf("make the directory of %s: %w", assignedCopyID(a), err)
@@ -277,7 +277,7 @@ func (mgr *Manager) makeVolume(a topology.Assignment, dir string, fill func(*os.
 }
 
 // makeCopyDir opens a copy's directory, creating it if necessary. The driver chooses the uid and gid of a new directory.
-func (mgr *Manager) makeCopyDir(a topology.Assignment) (*os.Root, error) {
+func (mgr *Manager) makeCopyDir(a state.Assignment) (*os.Root, error) {
 	spec := workload.Spec{ID: assignedCopyID(a), User: a.Spec.Run.User}
 	dir := mgr.cfg.Dirs.CopyDir(spec.ID)
 	if exists(dir) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -57,7 +57,7 @@ func TestFilesCanBeWrittenOnlyIntoVolumes(t *testing.T) {
 	}
 	refuses(writeRows(t, k, nothing), "not placed on host h1")
 
-	s := topology.HostAssignments{Assignments: []topology.Assignment{{Placement: topology.Placement{App: "db"}}}}
+	s := state.HostAssignments{Assignments: []state.Assignment{{Placement: state.Placement{App: "db"}}}}
 	k.SetAssignments(s)
 	old := filepath.Join(apps, "db/0/state/of-a-deleted-app")
 	if err := errors.Join(os.MkdirAll(old, 0o700), writeRows(t, k, func() error { return os.RemoveAll(filepath.Join(apps, "db")) })); err != nil {
@@ -67,7 +67,7 @@ func TestFilesCanBeWrittenOnlyIntoVolumes(t *testing.T) {
 		t.Errorf("the volume has %v, %v", entries, err)
 	}
 
-	s.Transfers = []topology.TransferOrder{{App: "db"}}
+	s.Transfers = []state.TransferOrder{{App: "db"}}
 	refuses(writeRows(t, k, func() error { k.SetAssignments(s); return nil }), "moved or replaced meanwhile")
 	refuses(writeRows(t, k, nothing), "is moving to another host")
 }

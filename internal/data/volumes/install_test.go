@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -46,14 +47,14 @@ func TestFailingInstallationIsRetriedAtIntervals(t *testing.T) {
 			Earlier: func(workload.CopyID, uint64, func() error) error { return nil },
 			Retired: func(workload.CopyID, func() error) error { return nil }, HasFiles: func(workload.CopyID) bool { return false },
 			Usage:   func(workload.CopyID) Usage { return Usage{} },
-			Runs:    func(topology.Placement) bool { return false },
+			Runs:    func(state.Placement) bool { return false },
 			Changed: func() {},
 		})
 		must(t, err)
 
 		must(t, os.MkdirAll(filepath.Join(mgr.incomingTransferDir(10), transfer.Data), 0o700))
 		must(t, mgr.cfg.saveJSON(mgr.transferDoneFilePath(10), newTransferRecord(0, order(10, "a", "b", true))))
-		mgr.SetAssignments(slice(topology.Data{ID: 10, Origin: topology.DataMoved}))
+		mgr.SetAssignments(slice(state.Data{ID: 10, Origin: state.DataMoved}))
 		must(t, mgr.Run(ctx))
 		if tries < 2 || tries > most {
 			t.Errorf("%d tries in a minute, want 2 to %d", tries, most)

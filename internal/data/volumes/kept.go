@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -24,12 +25,12 @@ import (
 // Inventory describes the data on a host for the leader: the lineage of each copy's data, the old data that is being
 // kept, and the free disk space.
 type Inventory struct {
-	Lineages []topology.CopyLineage
+	Lineages []state.CopyLineage
 	// Kept lists the data that no copy on this host uses. That is the content of the trash directory (removed/), plus the
 	// directories of copies that are not assigned here at present. The latter may still be needed; only the leader knows.
 	Kept   []topology.KeptData
-	Free   int64           // free disk space in bytes, rounded down so that it seldom changes
-	Inodes topology.Inodes // rounded like Free
+	Free   int64        // free disk space in bytes, rounded down so that it seldom changes
+	Inodes state.Inodes // rounded like Free
 }
 
 // Inventory returns the most recently collected list of the data on this host.
@@ -47,7 +48,7 @@ func (mgr *Manager) updateDataInventory() {
 	freeInodes, allInodes := durable.Inodes(mgr.cfg.Dir)
 	inv := Inventory{
 		Free:   coarse(max(durable.AvailableBytes(mgr.cfg.Dir), 1)),
-		Inodes: topology.Inodes{Free: coarse(freeInodes), Used: coarse(allInodes - freeInodes)},
+		Inodes: state.Inodes{Free: coarse(freeInodes), Used: coarse(allInodes - freeInodes)},
 	}
 
 	var left []unusedDataDir
@@ -56,7 +57,7 @@ func (mgr *Manager) updateDataInventory() {
 	for _, id := range mgr.metadata.copyIDs() {
 		m, key := mgr.metadata.readFromDisk(id), topology.CopyKey(id)
 		if m.Lineage != "" {
-			inv.Lineages = append(inv.Lineages, topology.CopyLineage{Copy: key, Data: m.ID, Lineage: m.Lineage.AtStartOfBranch()})
+			inv.Lineages = append(inv.Lineages, state.CopyLineage{Copy: key, Data: m.ID, Lineage: m.Lineage.AtStartOfBranch()})
 		}
 		if m.ID != 0 && !isAssignedHere(s, id) {
 			left = append(left, unusedDataDir{
@@ -67,7 +68,7 @@ func (mgr *Manager) updateDataInventory() {
 	}
 	all := append(left, mgr.trashedCopyDirs()...)
 	mgr.dirMu.Unlock()
-	inv.Kept = mgr.measureUnusedDataDirs(all[:min(len(all), topology.MaxKept)])
+	inv.Kept = mgr.measureUnusedDataDirs(all[:min(len(all), state.MaxKept)])
 
 	mgr.mu.Lock()
 	changed := !slices.Equal(inv.Lineages, mgr.inventory.Lineages) || !slices.Equal(inv.Kept, mgr.inventory.Kept)
@@ -89,7 +90,7 @@ type unusedDataDir struct {
 func (mgr *Manager) trashedCopyDirs() (list []unusedDataDir) {
 	for _, e := range slices.Backward(mgr.cfg.Removed.List()) {
 		n, mirror := strings.CutSuffix(e.Part, mirrorTrashSuffix)
-		if id, err := workload.ParseCopyID(e.App + "/" + n); err == nil && !id.IsOneOff() && len(list) < topology.MaxKept {
+		if id, err := workload.ParseCopyID(e.App + "/" + n); err == nil && !id.IsOneOff() && len(list) < state.MaxKept {
 			list = append(list, unusedDataDir{
 				e.Path,
 				topology.KeptData{ID: mgr.trashEntryID(e), Copy: topology.CopyKey(id), Mirror: mirror, Until: e.Until, Lineage: mgr.lineageOfTrashEntry(e)},
@@ -126,11 +127,11 @@ func (mgr *Manager) measureUnusedDataDirs(dirs []unusedDataDir) (list []topology
 // keptDataIDOfCopy returns the ID that "ganglion volume list" shows for a copy's directory once it is unused. The ID stays
 // the same when the directory moves to the trash.
 func (mgr *Manager) keptDataIDOfCopy(id workload.CopyID, m copyDirMetadata) string {
-	return topology.RetainedDataID(mgr.cfg.Host, id.String(), strconv.FormatUint(m.ID, 10), string(m.Lineage))
+	return state.RetainedDataID(mgr.cfg.Host, id.String(), strconv.FormatUint(m.ID, 10), string(m.Lineage))
 }
 
 func (mgr *Manager) trashEntryID(e removed.Entry) string {
-	return cmp.Or(mgr.cfg.Removed.Label(e).ID, topology.RetainedDataID(mgr.cfg.Host, e.Path))
+	return cmp.Or(mgr.cfg.Removed.Label(e).ID, state.RetainedDataID(mgr.cfg.Host, e.Path))
 }
 
 func (mgr *Manager) lineageOfTrashEntry(e removed.Entry) topology.Lineage {
@@ -156,7 +157,7 @@ func (mgr *Manager) ensureDataInTrash(ctx context.Context, dataID string) (remov
 	s, _ := mgr.currentAssignments()
 	for _, id := range mgr.metadata.copyIDs() {
 		m := mgr.metadata.readFromDisk(id)
-		inUse := slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool {
+		inUse := slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool {
 			return assignedCopyID(a) == id && (a.Data.ID == m.ID || a.Data.ID == 0)
 		})
 		if mgr.keptDataIDOfCopy(id, m) == dataID && !inUse {
@@ -179,7 +180,7 @@ func (mgr *Manager) IsTrashEntryInUse(e removed.Entry) bool {
 	if owner, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil && dumpfile.IsWaitingToLoad(mgr.cfg.Dirs.CopyDir(owner)) {
 		return true // keep the old data: loading the dump may fail, for example by filling the disk
 	}
-	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Source.Kept == id }) ||
+	return slices.ContainsFunc(s.Transfers, func(o state.TransferOrder) bool { return o.Source.Kept == id }) ||
 		mgr.hasTransferRecord(func(record transferRecord) bool { return record.Kept == id })
 }
 

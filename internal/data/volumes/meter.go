@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
@@ -163,7 +163,7 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 	copies := map[workload.CopyID]Usage{}
 	for _, app := range slices.Sorted(maps.Keys(m.apps)) {
 		a := m.apps[app]
-		if a.File = topology.Clip(changed[app]); a.files > 0 || a.Scratch > 0 || a.File != "" {
+		if a.File = state.Clip(changed[app]); a.files > 0 || a.Scratch > 0 || a.File != "" {
 			out = append(out, a.Stored)
 		}
 		for n, c := range a.byCopy {
@@ -183,8 +183,8 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 
 // setScratchUsage notes the size of the app's scratch files if it is large, and returns their number.
 func (a *measuredApp) setScratchUsage(u scratch.Usage) int {
-	if a.Scratch, a.ScratchDir = 0, ""; u.Bytes >= topology.MuchData {
-		a.Scratch, a.ScratchDir = u.Bytes, topology.Clip(u.Dir)
+	if a.Scratch, a.ScratchDir = 0, ""; u.Bytes >= state.MuchData {
+		a.Scratch, a.ScratchDir = u.Bytes, state.Clip(u.Dir)
 	}
 	return u.Files
 }

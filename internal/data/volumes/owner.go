@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
@@ -29,7 +30,7 @@ import (
 // Overwrites reports whether an incoming update may replace a mirror's contents. That is safe if the update is the same
 // version of the data or a later one. Earlier releases recorded no lineage. If only one side has a lineage, the mirror
 // is protected if it predates a loss of data on the source. It implements mirrors.DataManager.
-func (mgr *Manager) Overwrites(o topology.MirrorOrder, existing transfer.MirrorState, incomingLineage topology.Lineage) bool {
+func (mgr *Manager) Overwrites(o state.MirrorOrder, existing transfer.MirrorState, incomingLineage topology.Lineage) bool {
 	mirror := topology.ParseLineage(existing.Label)
 	if mirror == "" || incomingLineage == "" {
 		return mirror == incomingLineage || existing.Taken.UnixMilli() >= o.LossAt
@@ -97,7 +98,7 @@ var errTransferFilesGone = errors.New("the files of the transfer are gone")
 // installTransferredData replaces a stopped copy's directory with newly received data. It writes the transfer's ID to the
 // copy's metadata file before the final rename. A retry after a crash may find the received files gone. If the metadata has
 // that ID, they were installed; otherwise they are lost.
-func (mgr *Manager) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (copyDirMetadata, error) {
+func (mgr *Manager) installTransferredData(ctx context.Context, id workload.CopyID, want state.Data) (copyDirMetadata, error) {
 	record, _ := mgr.completedTransfer(id, want.ID)
 	tree := filepath.Join(mgr.incomingTransferDir(want.ID), transfer.Data)
 	if err := mgr.moveLocalTransferSource(ctx, record, tree); err != nil {
@@ -216,7 +217,7 @@ func (mgr *Manager) clearFilesOfDeletedAppLocked(ctx context.Context, id workloa
 	// recovery in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its
 	// data back.
 	if m := mgr.metadata.readFromDisk(id); m.ID != 0 && m.ID < appCreationIndex &&
-		topology.RecoveryCountInLogIndex(m.ID) == topology.RecoveryCountInLogIndex(appCreationIndex) {
+		state.RecoveryCountInLogIndex(m.ID) == state.RecoveryCountInLogIndex(appCreationIndex) {
 		if err := purge(); err != nil {
 			return err
 		}

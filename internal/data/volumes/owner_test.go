@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -35,7 +36,7 @@ func TestMirrorIsOverwrittenOnlyByTheSameDataOrItsDescendant(t *testing.T) {
 		{"restored on an earlier release", first, "", 200, false},
 	} {
 		held := transfer.MirrorState{Label: string(c.mirror), Taken: time.UnixMilli(100)}
-		if got := new(Manager).Overwrites(topology.MirrorOrder{LossAt: c.lossAt}, held, c.arriving); got != c.want {
+		if got := new(Manager).Overwrites(state.MirrorOrder{LossAt: c.lossAt}, held, c.arriving); got != c.want {
 			t.Errorf("%s: overwritten %t", c.name, got)
 		}
 	}
@@ -45,7 +46,7 @@ func TestMirrorIsOverwrittenOnlyByTheSameDataOrItsDescendant(t *testing.T) {
 func begun(t *testing.T, n *net, name string) *host {
 	h := n.hosts[name]
 	h.put(t, "first")
-	must(t, h.PrepareCopyData(t.Context(), db, topology.Data{ID: 5}))
+	must(t, h.PrepareCopyData(t.Context(), db, state.Data{ID: 5}))
 	return h
 }
 
@@ -92,7 +93,7 @@ func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 func TestDataLeftBehindByAMoveCountsAsOlderThanTheMovedData(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := begun(t, n, "a"), n.hosts["b"]
-	n.move(10, topology.Data{ID: 5}, a, b, "second")
+	n.move(10, state.Data{ID: 5}, a, b, "second")
 	a.cleanUpTransfers(t.Context())
 	if r := a.lineageOfTrashEntry(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
 		t.Errorf("the data that stays behind is %s", r)
@@ -101,7 +102,7 @@ func TestDataLeftBehindByAMoveCountsAsOlderThanTheMovedData(t *testing.T) {
 
 func TestRolledBackDiskIsDetectedAsDiverged(t *testing.T) {
 	n := newNet(t, "a")
-	a, first := begun(t, n, "a"), topology.Data{ID: 5}
+	a, first := begun(t, n, "a"), state.Data{ID: 5}
 	round := func(mirror topology.Lineage) topology.Lineage {
 		_, err := a.Source(db, first, mirror)
 		must(t, err)
@@ -129,11 +130,11 @@ func TestCleanupKeepsTransferredDataThatACopyMayHaveUsed(t *testing.T) {
 	for number, kept := range map[uint64]bool{5: false, 11: true} {
 		n := newNet(t, "a", "b")
 		a, b, o := begun(t, n, "a"), n.hosts["b"], order(10, "a", "b", true)
-		a.SetAssignments(slice(topology.Data{ID: 5}, o))
-		b.SetAssignments(slice(topology.Data{}, o))
+		a.SetAssignments(slice(state.Data{ID: 5}, o))
+		b.SetAssignments(slice(state.Data{}, o))
 		b.until(t, 10, done)
 		b.stop()
-		b.SetAssignments(slice(topology.Data{}))
+		b.SetAssignments(slice(state.Data{}))
 		must(t, b.cleanUpEndedTransfer(t.Context(), b.transferDoneFilePath(10), newTransferRecord(0, o), topology.CopyData{Host: "a", Number: number}))
 		if exists(b.incomingTransferDir(10)) || (len(b.cfg.Removed.List()) == 1) != kept {
 			t.Errorf("the copy has data %d, and the host keeps %+v", number, b.cfg.Removed.List())
@@ -142,11 +143,11 @@ func TestCleanupKeepsTransferredDataThatACopyMayHaveUsed(t *testing.T) {
 }
 
 func TestOldDataIsNotDeletedWhileARestoreNeedsIt(t *testing.T) {
-	a, empty := begun(t, newNet(t, "a"), "a"), topology.Data{ID: 6, Origin: topology.DataEmpty}
+	a, empty := begun(t, newNet(t, "a"), "a"), state.Data{ID: 6, Origin: state.DataEmpty}
 	must(t, a.PrepareCopyData(t.Context(), db, empty))
 	a.put(t, "second")
 	o := order(10, "a", "a", false)
-	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.trashEntryID(a.keeps(t, "first"))}
+	o.Source = state.Source{Holder: state.Holder{Host: "a"}, Kept: a.trashEntryID(a.keeps(t, "first"))}
 	o.Spec.Volumes = map[string]intent.Volume{"data": {}}
 	a.SetAssignments(slice(empty, o))
 	a.until(t, 10, done)
@@ -157,7 +158,7 @@ func TestOldDataIsNotDeletedWhileARestoreNeedsIt(t *testing.T) {
 		t.Error(err)
 	}
 	a.has(t, "second")
-	restored := topology.Data{ID: 10, Origin: topology.DataMoved}
+	restored := state.Data{ID: 10, Origin: state.DataMoved}
 	a.SetAssignments(slice(restored))
 	must(t, a.PrepareCopyData(t.Context(), db, restored))
 	a.has(t, "first")
@@ -167,9 +168,9 @@ func TestOldDataIsNotDeletedWhileARestoreNeedsIt(t *testing.T) {
 
 func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	a, o := begun(t, newNet(t, "a"), "a"), order(10, "a", "a", false)
-	o.Source = topology.Source{Target: "vault", Snapshot: "1234", Bytes: 1 << 60}
-	a.SetAssignments(slice(topology.Data{ID: 5}, o))
-	a.until(t, 10, func(o topology.TransferObs) bool { return o.Why != "" })
+	o.Source = state.Source{Target: "vault", Snapshot: "1234", Bytes: 1 << 60}
+	a.SetAssignments(slice(state.Data{ID: 5}, o))
+	a.until(t, 10, func(o state.TransferObs) bool { return o.Why != "" })
 	if why := a.IncomingTransfers()[0].Why; !strings.Contains(why, "no room on the disk of host a") {
 		t.Error(why)
 	}

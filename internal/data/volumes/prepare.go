@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -33,7 +34,7 @@ const (
 
 // nextDataPrepStep decides what must happen to a copy's directory before the copy starts. dataIDOnDisk identifies the data
 // in that directory, and is 0 if unknown.
-func nextDataPrepStep(a topology.Assignment, dataIDOnDisk uint64, transferComplete bool) dataPrepStep {
+func nextDataPrepStep(a state.Assignment, dataIDOnDisk uint64, transferComplete bool) dataPrepStep {
 	switch want := a.Data; {
 	case want.ID == 0: // an app without volumes
 		return stepNone
@@ -43,9 +44,9 @@ func nextDataPrepStep(a topology.Assignment, dataIDOnDisk uint64, transferComple
 		return stepNone
 	// This host has reported having the assigned data, but the directory now holds something else. So the data is lost.
 	case a.Checkpoint.Serial > 0:
-	case want.Origin == topology.DataFound:
+	case want.Origin == state.DataFound:
 		return stepAdopt
-	case want.Origin == topology.DataEmpty:
+	case want.Origin == state.DataEmpty:
 		return stepClear
 	}
 	return stepDataLost
@@ -53,13 +54,13 @@ func nextDataPrepStep(a topology.Assignment, dataIDOnDisk uint64, transferComple
 
 // PrepareCopyData makes sure that a stopped copy's directory holds the data that the leader has assigned to it. It fails if this host
 // does not have that data; the copy must not start then.
-func (mgr *Manager) PrepareCopyData(ctx context.Context, id workload.CopyID, want topology.Data) error {
+func (mgr *Manager) PrepareCopyData(ctx context.Context, id workload.CopyID, want state.Data) error {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	return mgr.prepareCopyDataLocked(ctx, id, want)
 }
 
-func (mgr *Manager) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, want topology.Data) error {
+func (mgr *Manager) prepareCopyDataLocked(ctx context.Context, id workload.CopyID, want state.Data) error {
 	if want.ID == 0 {
 		return nil
 	}
@@ -74,7 +75,7 @@ func (mgr *Manager) prepareCopyDataLocked(ctx context.Context, id workload.CopyI
 	}
 
 	todo := nextDataPrepStep(a, metadata.ID, mgr.hasDataArrived(id, want))
-	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b topology.Assignment) bool { return assignedCopyID(b) == id && b.Data != want }) {
+	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b state.Assignment) bool { return assignedCopyID(b) == id && b.Data != want }) {
 		return errors.New("its data is being replaced")
 	}
 	if todo == stepInstall {
@@ -130,26 +131,26 @@ func (mgr *Manager) checkMissingVolume(id workload.CopyID, m copyDirMetadata) er
 
 // missingDataRemedies returns the ways to recover a copy's missing data that this host knows of. The leader's status lists
 // all of them, and only the leader can find that nothing is saved.
-func (mgr *Manager) missingDataRemedies(id workload.CopyID) topology.Remedies {
-	r := topology.Remedies{Copy: topology.CopyKey(id), Host: mgr.cfg.Host}
+func (mgr *Manager) missingDataRemedies(id workload.CopyID) state.Remedies {
+	r := state.Remedies{Copy: topology.CopyKey(id), Host: mgr.cfg.Host}
 	s, _ := mgr.currentAssignments()
 	for _, o := range s.Mirrors {
 		if o.Copy == r.Copy {
 			r.Mirror, r.Backup = true, r.Backup || o.Backup.To != ""
 		}
 	}
-	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return o.Copy == r.Copy })
+	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return o.Copy == r.Copy })
 
 	// For a clustered app, leave "restore a backup" out of the advice. A restore could overwrite newer data on the other
 	// copies, and only the leader knows their state.
-	if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
+	if slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
 		r.Backup = false
 	}
 	return r
 }
 
 // hasDataArrived reports whether a transfer of the wanted data of a copy is complete on this host.
-func (mgr *Manager) hasDataArrived(id workload.CopyID, want topology.Data) bool {
+func (mgr *Manager) hasDataArrived(id workload.CopyID, want state.Data) bool {
 	_, ok := mgr.completedTransfer(id, want.ID)
 	return ok
 }
@@ -172,11 +173,11 @@ func removeIncomingTransfer(dir string) error {
 
 // installArrivedTransfers moves completely received data into the copies' directories, without waiting for the copies to
 // start. A stopped copy may be dropped from later assignments, which would leave its data stuck in the staging directory.
-func (mgr *Manager) installArrivedTransfers(ctx context.Context, s topology.HostAssignments) {
+func (mgr *Manager) installArrivedTransfers(ctx context.Context, s state.HostAssignments) {
 	if time.Now().Before(mgr.nextInstall) {
 		return
 	}
-	install := func(id workload.CopyID, want topology.Data) {
+	install := func(id workload.CopyID, want state.Data) {
 		if !mgr.hasDataArrived(id, want) {
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -53,7 +54,7 @@ type transferRecord struct {
 	Lineage topology.Lineage `json:"lineage,omitempty"`
 }
 
-func newTransferRecord(meshEpoch uint64, instruction topology.TransferOrder) transferRecord {
+func newTransferRecord(meshEpoch uint64, instruction state.TransferOrder) transferRecord {
 	return transferRecord{App: instruction.App, N: instruction.N, Era: meshEpoch, ID: instruction.ID, To: instruction.To}
 }
 
@@ -76,14 +77,14 @@ type inboundTransfer struct {
 	failingSince   time.Time // when passes began to fail; zero if the last pass succeeded
 
 	mu                 sync.Mutex
-	instruction        topology.TransferOrder
+	instruction        state.TransferOrder
 	instructionChanged chan struct{} // closed when the leader's instruction changes
 	stopped            bool
-	obs                topology.TransferObs
+	obs                state.TransferObs
 	receiver           *transfer.Receiver // the receiver of the running pass; nil between passes
 }
 
-func newInboundTransfer(k *Manager, record transferRecord, instruction topology.TransferOrder) *inboundTransfer {
+func newInboundTransfer(k *Manager, record transferRecord, instruction state.TransferOrder) *inboundTransfer {
 	return &inboundTransfer{
 		manager: k, record: record, id: record.copyID(), instruction: instruction,
 		instructionChanged: make(chan struct{}), ended: make(chan struct{}),
@@ -92,7 +93,7 @@ func newInboundTransfer(k *Manager, record transferRecord, instruction topology.
 
 // updateInstruction passes on the leader's latest instruction for the transfer. The only change that matters is whether the final sync
 // is requested.
-func (t *inboundTransfer) updateInstruction(instruction topology.TransferOrder) {
+func (t *inboundTransfer) updateInstruction(instruction state.TransferOrder) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if instruction.Final != t.instruction.Final {
@@ -117,14 +118,14 @@ func (t *inboundTransfer) stop() {
 	<-t.ended
 }
 
-func (t *inboundTransfer) currentInstruction() (instruction topology.TransferOrder, stopped bool, updated <-chan struct{}) {
+func (t *inboundTransfer) currentInstruction() (instruction state.TransferOrder, stopped bool, updated <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.instruction, t.stopped, t.instructionChanged
 }
 
 // updateStatus applies change to the reported state, and calls Config.Changed if the state differs.
-func (t *inboundTransfer) updateStatus(change func(*topology.TransferObs)) {
+func (t *inboundTransfer) updateStatus(change func(*state.TransferObs)) {
 	t.mu.Lock()
 	before := t.obs
 	change(&t.obs)
@@ -135,7 +136,7 @@ func (t *inboundTransfer) updateStatus(change func(*topology.TransferObs)) {
 	}
 }
 
-func (t *inboundTransfer) report() topology.TransferObs {
+func (t *inboundTransfer) report() state.TransferObs {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	obs := t.obs
@@ -162,9 +163,9 @@ func (t *inboundTransfer) run(ctx context.Context) {
 
 // step syncs the files from the source once, unless the transfer is already complete. It returns the delay before the next
 // sync.
-func (t *inboundTransfer) step(ctx context.Context, instruction topology.TransferOrder, updated <-chan struct{}) (delay time.Duration) {
+func (t *inboundTransfer) step(ctx context.Context, instruction state.TransferOrder, updated <-chan struct{}) (delay time.Duration) {
 	if _, ok := t.manager.completedTransfer(t.id, t.record.ID); ok {
-		t.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
+		t.updateStatus(func(o *state.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
 		return time.Hour
 	}
 
@@ -199,7 +200,7 @@ func (t *inboundTransfer) step(ctx context.Context, instruction topology.Transfe
 	t.passes++
 	synced := neverHadData || isReadyForLastPass(t.passes, took, res.Received, t.lastReceived)
 	t.retry, t.lastReceived, t.failingSince = firstRetry, res.Received, time.Time{}
-	t.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Why = o.Synced || synced, "" })
+	t.updateStatus(func(o *state.TransferObs) { o.Synced, o.Why = o.Synced || synced, "" })
 	if !synced {
 		return 0
 	}
@@ -209,14 +210,14 @@ func (t *inboundTransfer) step(ctx context.Context, instruction topology.Transfe
 // handleFailure logs a failed sync and returns the retry delay. The leader aborts a transfer as soon as it hears of an
 // error. So a possibly transient error is reported only after failureGrace, which is long enough to ride out a restart of
 // the source's agent.
-func (t *inboundTransfer) handleFailure(instruction topology.TransferOrder, err error) (delay time.Duration) {
+func (t *inboundTransfer) handleFailure(instruction state.TransferOrder, err error) (delay time.Duration) {
 	t.manager.log.Info("fetch data of a copy", "copy", t.id.String(), "from", instruction.From, "error", err)
 	if t.failingSince.IsZero() {
 		t.failingSince = time.Now()
 	}
 	if errors.As(err, new(*transfer.FreeSpaceError)) || instruction.Source.Snapshot != "" || time.Since(t.failingSince) >= failureGrace {
 		why := t.manager.describeFailure(instruction, err)
-		t.updateStatus(func(o *topology.TransferObs) { o.Why = why })
+		t.updateStatus(func(o *state.TransferObs) { o.Why = why })
 	}
 	delay = t.retry
 	t.retry = min(2*t.retry, maxRetry)
@@ -253,7 +254,7 @@ func waitForUpdate(ctx context.Context, updated <-chan struct{}, d time.Duration
 var errInstructionChanged = errors.New("there is another order")
 
 // runPass syncs the files from the source once. It ends early if the leader sends a new instruction for the transfer.
-func (t *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder, updated <-chan struct{}) (transfer.Result, error) {
+func (t *inboundTransfer) runPass(ctx context.Context, o state.TransferOrder, updated <-chan struct{}) (transfer.Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var watching sync.WaitGroup
@@ -275,7 +276,7 @@ func (t *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder,
 }
 
 // receiveFromHost downloads the files that have changed on the home since the previous sync.
-func (t *inboundTransfer) receiveFromHost(ctx context.Context, o topology.TransferOrder, sourceHost string) (transfer.Result, error) {
+func (t *inboundTransfer) receiveFromHost(ctx context.Context, o state.TransferOrder, sourceHost string) (transfer.Result, error) {
 	client, url, err := t.manager.cfg.Source(sourceHost, o.ID)
 	if err != nil {
 		return transfer.Result{}, err
@@ -336,7 +337,7 @@ func (t *inboundTransfer) reportProgressFrom(r *transfer.Receiver) {
 }
 
 // describeFailure formats the error of a transfer for the user who waits for the copy.
-func (mgr *Manager) describeFailure(o topology.TransferOrder, err error) string {
+func (mgr *Manager) describeFailure(o state.TransferOrder, err error) string {
 	var noSpace *transfer.FreeSpaceError
 	switch {
 	case errors.As(err, &noSpace):

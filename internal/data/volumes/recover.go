@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -22,7 +23,7 @@ import (
 
 // fetch syncs a transfer's files once. The source is a backup, kept data, a mirror, or the copy's current host. The
 // files of a local mirror are not moved yet, so that the mirror survives if the transfer is aborted.
-func (t *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (transfer.Result, error) {
+func (t *inboundTransfer) fetch(ctx context.Context, o state.TransferOrder) (transfer.Result, error) {
 	mirrorManager := t.manager.Mirrors
 	t.record.Mirror, t.record.Lineage = 0, o.Source.Lineage
 	switch holder := o.Source.Holder; {
@@ -61,7 +62,7 @@ func (t *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (
 
 // fetchFromTrash prepares a recovery from old data that a host has kept in its trash directory. Data on another host is
 // downloaded. Data on this host stays in the trash until the leader assigns the copy here.
-func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction topology.TransferOrder) (res transfer.Result, err error) {
+func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction state.TransferOrder) (res transfer.Result, err error) {
 	tree := filepath.Join(t.manager.incomingTransferDir(instruction.ID), transfer.Data)
 	if from := instruction.Source.Holder.Host; from != t.manager.cfg.Host {
 		res, err = t.receiveFromHost(ctx, instruction, from)
@@ -84,7 +85,7 @@ const (
 
 // restoreBackup writes a backup into the transfer's directory, and flushes it. It checks the free space first and also during the
 // restore, because backups of earlier releases do not state their size.
-func (t *inboundTransfer) restoreBackup(ctx context.Context, o topology.TransferOrder) error {
+func (t *inboundTransfer) restoreBackup(ctx context.Context, o state.TransferOrder) error {
 	tree := filepath.Join(t.manager.incomingTransferDir(o.ID), transfer.Data)
 	if err := errors.Join(transfer.Remove(tree), os.MkdirAll(tree, 0o700)); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
@@ -24,7 +25,7 @@ var ErrNotOrdered = errors.New("no transfer of data to that host is under way he
 // contain that transfer, from this host to that one.
 func (mgr *Manager) OutgoingTransferHandler(ctx context.Context, destHost string, transferID uint64) (http.Handler, error) {
 	s, _ := mgr.currentAssignments()
-	i := slices.IndexFunc(s.Transfers, func(o topology.TransferOrder) bool {
+	i := slices.IndexFunc(s.Transfers, func(o state.TransferOrder) bool {
 		return o.ID == transferID && o.To == destHost && o.Source.Snapshot == "" && cmp.Or(o.Source.Holder.Host, o.From) == mgr.cfg.Host
 	})
 	if i < 0 {
@@ -40,20 +41,20 @@ func (mgr *Manager) OutgoingTransferHandler(ctx context.Context, destHost string
 		return mgr.mirrorDataHandler(copy, from.Holder.ID), nil
 	}
 
-	j := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == copy })
+	j := slices.IndexFunc(s.Assignments, func(a state.Assignment) bool { return workload.CopyID(a.Placement.Key()) == copy })
 	switch o := s.Transfers[i]; {
 	case j >= 0:
 		return mgr.copyDataHandler(ctx, s.Assignments[j])
 	case o.Data.ID != 0: // the data moves even if the copy does not run
-		return mgr.copyDataHandler(ctx, topology.Assignment{
-			Placement: topology.Placement{App: o.App, N: o.N}, Spec: o.Spec, Created: o.Created, Data: o.Data, Checkpoint: o.Checkpoint,
+		return mgr.copyDataHandler(ctx, state.Assignment{
+			Placement: state.Placement{App: o.App, N: o.N}, Spec: o.Spec, Created: o.Created, Data: o.Data, Checkpoint: o.Checkpoint,
 		})
 	}
 	return nil, ErrNotOrdered
 }
 
 // copyDataHandler returns a handler that serves the data of a local copy.
-func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) (http.Handler, error) {
+func (mgr *Manager) copyDataHandler(ctx context.Context, a state.Assignment) (http.Handler, error) {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	id, want := assignedCopyID(a), a.Data
@@ -149,7 +150,7 @@ func (mgr *Manager) branchLineageAfterRestart(id workload.CopyID, m copyDirMetad
 
 // Source returns the directory and version of a copy's data, for a round or a backup to read from. It implements
 // mirrors.DataManager.
-func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion topology.Lineage) (mirrors.Source, error) {
+func (mgr *Manager) Source(id workload.CopyID, want state.Data, mirrorVersion topology.Lineage) (mirrors.Source, error) {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	s, _ := mgr.currentAssignments()
@@ -184,7 +185,7 @@ func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion
 }
 
 // Advance increments the version of a copy's data, saves it, and returns it. It implements mirrors.DataManager.
-func (mgr *Manager) Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error) {
+func (mgr *Manager) Advance(id workload.CopyID, want state.Data) (topology.Lineage, error) {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	metadata := mgr.metadata.readFromDisk(id)

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -24,11 +24,11 @@ import (
 // WithSharedVolumeOwners adds stub assignments so that all shared volumes in use on this host are tracked. A copy can mount a volume
 // whose owner has no assignment at present, such as a job between two runs. Each such owner gets a stub that describes only
 // its data.
-func WithSharedVolumeOwners(placed []topology.Assignment) []topology.Assignment {
+func WithSharedVolumeOwners(placed []state.Assignment) []state.Assignment {
 	all := slices.Clip(placed)
 	for i := range placed {
 		for _, b := range placed[i].Borrowed {
-			if b.Data.ID == 0 || slices.ContainsFunc(all, func(a topology.Assignment) bool { return a.Placement.Key() == b.Lender }) {
+			if b.Data.ID == 0 || slices.ContainsFunc(all, func(a state.Assignment) bool { return a.Placement.Key() == b.Lender }) {
 				continue
 			}
 			spec := intent.App{Name: b.Lender.App, Volumes: map[string]intent.Volume{}}
@@ -39,8 +39,8 @@ func WithSharedVolumeOwners(placed []topology.Assignment) []topology.Assignment 
 					spec.Volumes[""] = intent.Volume{}
 				}
 			}
-			all = append(all, topology.Assignment{
-				Placement: topology.Placement{App: b.Lender.App, N: b.Lender.N}, Spec: spec, Created: b.Created, Data: b.Data, Checkpoint: b.Checkpoint,
+			all = append(all, state.Assignment{
+				Placement: state.Placement{App: b.Lender.App, N: b.Lender.N}, Spec: spec, Created: b.Created, Data: b.Data, Checkpoint: b.Checkpoint,
 			})
 		}
 	}
@@ -130,17 +130,17 @@ func openOrCreateSubdir(parent *os.Root, name string) (*os.Root, error) {
 
 // findVolumeOfOtherApp checks whether one of a copy's volumes really belongs to another app, and if so returns where it comes
 // from. The volume is given by its directory, such as "volumes/media".
-func findVolumeOfOtherApp(a topology.Assignment, dir string) (topology.Borrowed, bool) {
-	i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
+func findVolumeOfOtherApp(a state.Assignment, dir string) (state.Borrowed, bool) {
+	i := slices.IndexFunc(a.Borrowed, func(b state.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
 	if i < 0 {
-		return topology.Borrowed{}, false
+		return state.Borrowed{}, false
 	}
 	return a.Borrowed[i], true
 }
 
 // withVolumeOfOtherApp gives the callback access to a shared volume that belongs to another app. The callback gets the same
 // directory that the copy mounts.
-func (mgr *Manager) withVolumeOfOtherApp(ctx context.Context, a topology.Assignment, b topology.Borrowed, forWriting bool, fn func(*os.Root) error) error {
+func (mgr *Manager) withVolumeOfOtherApp(ctx context.Context, a state.Assignment, b state.Borrowed, forWriting bool, fn func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
 	before, moving, _ := mgr.localAssignment(id) // ignore the error: if the owner is not on this host, preparing the mount fails below
 	switch {

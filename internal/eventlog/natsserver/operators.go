@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -56,16 +57,16 @@ func (mgr *Manager) tokenScope(id string, now time.Time) (scope eventlog.Scope, 
 	if node == nil {
 		return scope, false
 	}
-	state := node.State()
-	t, ok := state.Token(id)
+	st := node.State()
+	t, ok := st.Token(id)
 	if !ok || !t.IsOperatorToken() || t.Expired(now) {
 		return scope, false
 	}
-	return ScopeOf(topology.RightsOf(state, t)), true
+	return ScopeOf(state.RightsOf(st, t)), true
 }
 
 // admitOperator decides by its certificate whether a user may connect to NATS, and returns the events that the user may
-// read. It implements events.ServerConfig.Operator.
+// read. It implements eventlog.ServerConfig.Operator.
 func (mgr *Manager) admitOperator(cs tls.ConnectionState) (eventlog.Scope, bool) {
 	peer, err := trust.PeerOf(cs)
 	if err != nil || peer.Role != trust.RoleToken {

@@ -18,7 +18,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
@@ -34,7 +34,7 @@ type acmeCA struct {
 	cfg      Config
 	settings string
 	spec     intent.Ingress
-	key      topology.CertificateKey
+	key      state.CertificateKey
 	client   *acme.Client
 	// recheckAccount makes the next order look up the account again, because the CA may be down or may have lost it.
 	recheckAccount atomic.Bool
@@ -45,9 +45,9 @@ type acmeCA struct {
 	refusedAt   time.Time
 }
 
-func newACMECA(cfg Config, state *topology.State, settings string) *acmeCA {
-	a := &acmeCA{cfg: cfg, settings: settings, spec: topology.IngressOf(state), accountLock: make(chan struct{}, 1)}
-	a.key, _ = topology.CertificateKeys(state)
+func newACMECA(cfg Config, st *state.State, settings string) *acmeCA {
+	a := &acmeCA{cfg: cfg, settings: settings, spec: state.IngressOf(st), accountLock: make(chan struct{}, 1)}
+	a.key, _ = state.CertificateKeys(st)
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: cfg.dial, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, MaxIdleConnsPerHost: maxConcurrentJobs,
 	}
@@ -92,7 +92,7 @@ func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // login returns the mesh's ACME account, and creates it if the CA lacks it. Orders that were waiting for a failed login get
 // the same failure, without another request.
-func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account, attemptFailure) {
+func (a *acmeCA) login(ctx context.Context, state *state.State) (acme.Account, attemptFailure) {
 	asked := time.Now()
 	select {
 	case a.accountLock <- struct{}{}:
@@ -140,7 +140,7 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 
 // order gets a certificate for a DNS name; since is when the order became due. A wildcard is validated by the DNS hook. Any
 // other name is validated over HTTP first, with the DNS hook, if there is one, as a fallback.
-func (a *acmeCA) order(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, since time.Time) certificateJobResult {
+func (a *acmeCA) order(ctx context.Context, state *state.State, n neededCertificate, c state.Certificate, since time.Time) certificateJobResult {
 	result := certificateJobResult{neededCertificate: n}
 	if !n.isWildcard() {
 		if result.failure.reason = a.awaitIngresses(ctx, state, n.name, since); result.failure.reason != "" {
@@ -162,7 +162,7 @@ func (a *acmeCA) order(ctx context.Context, state *topology.State, n neededCerti
 
 // obtain places one ACME order, and solves its challenge of the given type with solver.
 func (a *acmeCA) obtain(
-	ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, challenge string, solver acmez.Solver,
+	ctx context.Context, state *state.State, n neededCertificate, c state.Certificate, challenge string, solver acmez.Solver,
 ) certificateJobResult {
 	account, refusal := a.login(ctx, state)
 	if refusal.reason != "" {
@@ -218,7 +218,7 @@ func (a *acmeCA) obtain(
 	return result
 }
 
-func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology.Certificate) (*x509.Certificate, error) {
+func (a *acmeCA) loadLeaf(ctx context.Context, state *state.State, c state.Certificate) (*x509.Certificate, error) {
 	pair, err := a.cfg.Vault.Open(ctx, state, c.Pair.Name, c.Pair.Version)
 	if err != nil {
 		return nil, err
@@ -227,7 +227,7 @@ func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology
 }
 
 // fetchRenewalInfo asks the CA when to renew a certificate (ARI). Without an answer, the recorded renewal time stays.
-func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate) certificateJobResult {
+func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *state.State, n neededCertificate, c state.Certificate) certificateJobResult {
 	result := certificateJobResult{neededCertificate: n, renewalInfoFor: c.Pair}
 	leaf, err := a.loadLeaf(ctx, state, c)
 	if _, refusal := a.login(ctx, state); err != nil || refusal.reason != "" {
@@ -262,7 +262,7 @@ const (
 // awaitIngresses waits until the ingress hosts answer a test challenge for a name, so that no validation is wasted. A
 // firewall may block the leader's probes, so after ingressWaitTimeout one working ingress is enough. If none works, it
 // returns the cause.
-func (a *acmeCA) awaitIngresses(ctx context.Context, state *topology.State, name string, since time.Time) (why string) {
+func (a *acmeCA) awaitIngresses(ctx context.Context, state *state.State, name string, since time.Time) (why string) {
 	for {
 		hosts := a.cfg.Ingresses(state)
 		answers := make([]bool, min(len(hosts), maxProbedHosts))

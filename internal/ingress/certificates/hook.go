@@ -12,7 +12,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
@@ -39,7 +39,7 @@ type hookError string
 
 func (e hookError) Error() string { return string(e) }
 
-func (cfg Config) newHook(ctx context.Context, state *topology.State, spec *intent.DNSHook) (*dnsHook, error) {
+func (cfg Config) newHook(ctx context.Context, state *state.State, spec *intent.DNSHook) (*dnsHook, error) {
 	switch {
 	case spec == nil:
 		return nil, errors.New("a wildcard needs a DNS hook; declare dns_hook in the ingress block")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -41,17 +42,17 @@ const (
 
 // Log is the Raft server of the leader.
 type Log interface {
-	State() *topology.State
+	State() *state.State
 	Changed(revision uint64) <-chan struct{}
-	Apply(context.Context, topology.Command) (topology.Result, error)
+	Apply(context.Context, state.Command) (state.Result, error)
 }
 
 // Seal encrypts a new value of a secret; see secrets.Sealer.
-type Seal func(name string, version int, value []byte) (topology.SecretValue, error)
+type Seal func(name string, version int, value []byte) (state.SecretValue, error)
 
 // Vault decrypts the values of secrets; see secrets.Vault.
 type Vault interface {
-	Open(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
+	Open(ctx context.Context, state *state.State, name string, version int) ([]byte, error)
 	Lost(ctx context.Context, key string) bool
 }
 
@@ -65,9 +66,9 @@ type Ingress struct {
 type Config struct {
 	Host      string
 	Vault     Vault
-	Sealer    func(context.Context, *topology.State) (Seal, error)
+	Sealer    func(context.Context, *state.State) (Seal, error)
 	Dialer    mesh.Dialer // used for all connections, including those to the CA
-	Ingresses func(*topology.State) []Ingress
+	Ingresses func(*state.State) []Ingress
 	AllowRun  bool   // whether the DNS hook may run on this host
 	HookTag   string // name that marks the DNS hook's processes; see hook.Command.Name
 	Logger    *slog.Logger
@@ -122,7 +123,7 @@ func IssueAndRenew(ctx context.Context, cfg Config, log Log) {
 
 // wait blocks until the state changes, a job ends, or the given time is reached. A zero time sets no deadline. It collects
 // the outcomes of finished jobs.
-func (m *manager) wait(ctx context.Context, state *topology.State, next time.Time) {
+func (m *manager) wait(ctx context.Context, state *state.State, next time.Time) {
 	var timeout <-chan time.Time
 	if !next.IsZero() {
 		timeout = time.After(min(time.Until(next), maxClockWait))
@@ -150,18 +151,18 @@ func (m *manager) collectOutcome(result certificateJobResult) {
 // step makes one pass of certificate management, and returns when to run the next. It first commits the results of finished
 // requests, or creates a missing account or CA key. If neither is needed, it requests the certificates that are due, and
 // rolls out renewed ones to the apps that use them.
-func (m *manager) step(ctx context.Context, state *topology.State) (next time.Time, _ error) {
-	needs, now := neededCertificates(state), time.Now()
+func (m *manager) step(ctx context.Context, st *state.State) (next time.Time, _ error) {
+	needs, now := neededCertificates(st), time.Now()
 	m.dropObsoleteJobs(needs)
 	if len(m.outcomes) > 0 {
 		if next = m.commitAt; len(m.dueSince) == 0 || !now.Before(m.commitAt) {
 			m.commitAt = now.Add(commitInterval)
-			return now, m.commitCertificateResults(ctx, state)
+			return now, m.commitCertificateResults(ctx, st)
 		}
 	}
 
-	lost := m.newLostSecretChecker(ctx, state)
-	if put, err := m.newAccountOrCAKeyCommand(ctx, state, needs, lost); err != nil {
+	lost := m.newLostSecretChecker(ctx, st)
+	if put, err := m.newAccountOrCAKeyCommand(ctx, st, needs, lost); err != nil {
 		return now, err
 	} else if put.Account != nil || put.Authority != nil {
 		return now, m.apply(ctx, put)
@@ -174,7 +175,7 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		if _, done := m.outcomes[n.name]; busy || done {
 			continue
 		}
-		c, _ := topology.CertificateOf(state, n.name)
+		c, _ := state.CertificateOf(st, n.name)
 		at := nextAttempt(n, c, lost(c.Pair), now)
 		switch good := n.source == fromACME && n.isMetBy(c) && !lost(c.Pair) && c.Renew > now.Unix(); {
 		// The certificate is valid and not due for renewal, so the recorded failure is obsolete. This happens when a user
@@ -182,15 +183,15 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		case good && c.Failure.Why != "":
 			m.outcomes[n.name], at = certificateJobResult{neededCertificate: n, finishedAt: now}, now
 		case good:
-			if ask := m.pollRenewalInfo(ctx, state, n, c, now); ask.Before(at) {
+			if ask := m.pollRenewalInfo(ctx, st, n, c, now); ask.Before(at) {
 				at = ask
 			}
 		case at.After(now):
 		case n.source == fromACME:
-			m.startOrder(ctx, state, n, c, cmp.Or(waited[n.name], now))
+			m.startOrder(ctx, st, n, c, cmp.Or(waited[n.name], now))
 			continue // no timer is needed: the next step runs when a job ends
 		case len(m.outcomes) < maxLocalBatch:
-			m.outcomes[n.name] = m.obtainWithoutACME(ctx, state, n, now)
+			m.outcomes[n.name] = m.obtainWithoutACME(ctx, st, n, now)
 			fallthrough
 		default:
 			at, m.commitAt = now, now
@@ -200,8 +201,8 @@ func (m *manager) step(ctx context.Context, state *topology.State) (next time.Ti
 		}
 	}
 
-	if rollout := topology.NextCertificateUpdate(state, now.Unix()); rollout != nil {
-		return now, m.apply(ctx, topology.PutCertificates{Rollout: rollout})
+	if rollout := state.NextCertificateUpdate(st, now.Unix()); rollout != nil {
+		return now, m.apply(ctx, state.PutCertificates{Rollout: rollout})
 	}
 	return next, nil
 }
@@ -223,10 +224,10 @@ func (m *manager) dropObsoleteJobs(needs []neededCertificate) {
 
 // newLostSecretChecker returns a function that reports whether a secret's value is lost, so that no voter can decrypt it. The
 // function asks the vault once for each key.
-func (m *manager) newLostSecretChecker(ctx context.Context, state *topology.State) func(topology.SecretRef) bool {
+func (m *manager) newLostSecretChecker(ctx context.Context, st *state.State) func(state.SecretRef) bool {
 	known := map[string]bool{}
-	return func(ref topology.SecretRef) bool {
-		v, kept := topology.SecretsOf(state).Value(ref.Name, ref.Version)
+	return func(ref state.SecretRef) bool {
+		v, kept := state.SecretsOf(st).Value(ref.Name, ref.Version)
 		if _, asked := known[v.Key]; kept && !asked {
 			known[v.Key] = m.cfg.Vault.Lost(ctx, v.Key)
 		}
@@ -237,16 +238,16 @@ func (m *manager) newLostSecretChecker(ctx context.Context, state *topology.Stat
 // newAccountOrCAKeyCommand returns the command that creates the ACME account key or the mesh CA's key and root, if the routes need one that
 // is missing or outdated.
 func (m *manager) newAccountOrCAKeyCommand(
-	ctx context.Context, state *topology.State, needs []neededCertificate, lost func(topology.SecretRef) bool,
-) (put topology.PutCertificates, err error) {
+	ctx context.Context, st *state.State, needs []neededCertificate, lost func(state.SecretRef) bool,
+) (put state.PutCertificates, err error) {
 	needed := func(s certSource) bool {
 		return slices.ContainsFunc(needs, func(n neededCertificate) bool { return n.source == s })
 	}
-	account, authority := topology.CertificateKeys(state)
+	account, authority := state.CertificateKeys(st)
 	var key *ecdsa.PrivateKey
 	if needed(fromACME) && lost(account.Secret) {
-		put.Account = &topology.PutCertificateKey{Expect: account.Secret}
-		if key, put.Account.Value, err = m.newSealedKey(ctx, state, topology.AccountSecret); err != nil {
+		put.Account = &state.PutCertificateKey{Expect: account.Secret}
+		if key, put.Account.Value, err = m.newSealedKey(ctx, st, state.AccountSecret); err != nil {
 			return put, err
 		}
 		put.Account.Public, err = (&acme.Account{PrivateKey: key}).Thumbprint()
@@ -256,14 +257,14 @@ func (m *manager) newAccountOrCAKeyCommand(
 	if !needed(fromMesh) {
 		return put, nil
 	}
-	zones, change := topology.IngressOf(state).Zones, topology.PutCertificateKey{Expect: authority.Secret}
+	zones, change := state.IngressOf(st).Zones, state.PutCertificateKey{Expect: authority.Secret}
 	switch {
 	case lost(authority.Secret):
-		key, change.Value, err = m.newSealedKey(ctx, state, topology.AuthoritySecret)
+		key, change.Value, err = m.newSealedKey(ctx, st, state.AuthoritySecret)
 	case isRootCurrent(authority.Public, zones, time.Now()):
 		return put, nil
 	default:
-		key, err = m.cfg.decryptPrivateKey(ctx, state, authority)
+		key, err = m.cfg.decryptPrivateKey(ctx, st, authority)
 	}
 	if err != nil {
 		return put, err
@@ -275,20 +276,20 @@ func (m *manager) newAccountOrCAKeyCommand(
 }
 
 // newSealedKey generates a key, and returns it together with its encrypted form as the next value of the named secret.
-func (m *manager) newSealedKey(ctx context.Context, state *topology.State, secret string) (*ecdsa.PrivateKey, *topology.SecretValue, error) {
+func (m *manager) newSealedKey(ctx context.Context, st *state.State, secret string) (*ecdsa.PrivateKey, *state.SecretValue, error) {
 	key, text, err := newKey()
 	if err != nil {
 		return nil, nil, err
 	}
-	seal, err := m.cfg.Sealer(ctx, state)
+	seal, err := m.cfg.Sealer(ctx, st)
 	if err != nil {
 		return nil, nil, err
 	}
-	value, err := seal(secret, topology.SecretsOf(state).NextVersion(secret), text)
+	value, err := seal(secret, state.SecretsOf(st).NextVersion(secret), text)
 	return key, &value, err
 }
 
-func (cfg Config) decryptPrivateKey(ctx context.Context, state *topology.State, key topology.CertificateKey) (*ecdsa.PrivateKey, error) {
+func (cfg Config) decryptPrivateKey(ctx context.Context, state *state.State, key state.CertificateKey) (*ecdsa.PrivateKey, error) {
 	text, err := cfg.Vault.Open(ctx, state, key.Secret.Name, key.Secret.Version)
 	if err != nil {
 		return nil, err
@@ -297,17 +298,17 @@ func (cfg Config) decryptPrivateKey(ctx context.Context, state *topology.State, 
 }
 
 // obtainWithoutACME returns the outcome for a name whose certificate comes from a user's secret or from the mesh's own CA.
-func (m *manager) obtainWithoutACME(ctx context.Context, state *topology.State, n neededCertificate, now time.Time) (result certificateJobResult) {
+func (m *manager) obtainWithoutACME(ctx context.Context, st *state.State, n neededCertificate, now time.Time) (result certificateJobResult) {
 	var pair []byte
 	var err error
 	if n.source == fromSecret {
-		if pair, err = m.cfg.Vault.Open(ctx, state, n.secret.Name, n.secret.Version); err == nil {
+		if pair, err = m.cfg.Vault.Open(ctx, st, n.secret.Name, n.secret.Version); err == nil {
 			result = checkUserCertificate(n, pair, now)
 		}
 	} else {
 		var signer *ecdsa.PrivateKey
-		_, authority := topology.CertificateKeys(state)
-		if signer, err = m.cfg.decryptPrivateKey(ctx, state, authority); err == nil {
+		_, authority := state.CertificateKeys(st)
+		if signer, err = m.cfg.decryptPrivateKey(ctx, st, authority); err == nil {
 			pair, err = issueFromMeshCA(n.name, authority.Public, signer, now)
 			result = checkIssuedCertificate(n, pair, now)
 		}
@@ -322,14 +323,14 @@ func (m *manager) obtainWithoutACME(ctx context.Context, state *topology.State, 
 
 // startOrder starts the ACME order for a DNS name; since is when the order became due. If too many jobs are running, it
 // records that the name is waiting.
-func (m *manager) startOrder(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, since time.Time) {
+func (m *manager) startOrder(ctx context.Context, state *state.State, n neededCertificate, c state.Certificate, since time.Time) {
 	if !m.startJob(ctx, state, n, func(ctx context.Context, a *acmeCA) certificateJobResult { return a.order(ctx, state, n, c, since) }) {
 		m.dueSince[n.name] = since
 	}
 }
 
 // pollRenewalInfo asks the CA when to renew a certificate, if that request is due. It returns the time of the next request.
-func (m *manager) pollRenewalInfo(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, now time.Time) time.Time {
+func (m *manager) pollRenewalInfo(ctx context.Context, state *state.State, n neededCertificate, c state.Certificate, now time.Time) time.Time {
 	last, asked := m.renewalAskedAt[n.name]
 	if !asked {
 		last = m.began
@@ -345,7 +346,7 @@ func (m *manager) pollRenewalInfo(ctx context.Context, state *topology.State, n 
 
 // startJob runs the given function in the background, and returns true. If maxConcurrentJobs are already running, it starts
 // nothing and returns false.
-func (m *manager) startJob(ctx context.Context, state *topology.State, n neededCertificate, do func(context.Context, *acmeCA) certificateJobResult) bool {
+func (m *manager) startJob(ctx context.Context, state *state.State, n neededCertificate, do func(context.Context, *acmeCA) certificateJobResult) bool {
 	if len(m.jobs) == maxConcurrentJobs {
 		return false
 	}
@@ -369,20 +370,20 @@ func (m *manager) startJob(ctx context.Context, state *topology.State, n neededC
 
 // commitCertificateResults writes the outcomes to the Raft log. They are kept until that succeeds or is finally rejected, so that no
 // issued certificate is lost.
-func (m *manager) commitCertificateResults(ctx context.Context, state *topology.State) error {
-	var put topology.PutCertificates
-	sealer := sync.OnceValues(func() (Seal, error) { return m.cfg.Sealer(ctx, state) })
+func (m *manager) commitCertificateResults(ctx context.Context, st *state.State) error {
+	var put state.PutCertificates
+	sealer := sync.OnceValues(func() (Seal, error) { return m.cfg.Sealer(ctx, st) })
 	for _, name := range slices.Sorted(maps.Keys(m.outcomes)) {
 		o := m.outcomes[name]
-		old, _ := topology.CertificateOf(state, name)
-		p := topology.PutCertificate{Record: applyOutcome(old, o)}
+		old, _ := state.CertificateOf(st, name)
+		p := state.PutCertificate{Record: applyOutcome(old, o)}
 		if o.pair != nil {
 			seal, err := sealer()
 			if err != nil {
 				return err
 			}
-			secret := topology.CertificateSecretName(name)
-			value, err := seal(secret, topology.SecretsOf(state).NextVersion(secret), o.pair)
+			secret := state.CertificateSecretName(name)
+			value, err := seal(secret, state.SecretsOf(st).NextVersion(secret), o.pair)
 			if p.Value = &value; err != nil {
 				return err
 			}
@@ -402,8 +403,8 @@ func (m *manager) commitCertificateResults(ctx context.Context, state *topology.
 	return err
 }
 
-func (m *manager) apply(ctx context.Context, put topology.PutCertificates) error {
-	res, err := m.log.Apply(ctx, topology.Command{PutCertificates: &put})
+func (m *manager) apply(ctx context.Context, put state.PutCertificates) error {
+	res, err := m.log.Apply(ctx, state.Command{PutCertificates: &put})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -122,7 +122,7 @@ func TestThousandCertificatesNeedFewLogEntries(t *testing.T) {
 		}
 		before := w.index
 		w.elect()
-		for _, r := range topology.RoutesOf(w.State()) {
+		for _, r := range state.RoutesOf(w.State()) {
 			w.mustServe(r.Name, "")
 		}
 		if n := w.index - before; n > 20 {
@@ -179,7 +179,7 @@ func TestUserSuppliedCertificate(t *testing.T) {
 		pass(10 * day)
 		w.declare("other", intent.TLSOff) // deletes the values that are not in use
 		w.mustServe(name, root)
-		w.must(topology.Command{PutSecret: &topology.PutSecret{Name: "tls", Value: topology.SecretValue{Version: 2}}})
+		w.must(state.Command{PutSecret: &state.PutSecret{Name: "tls", Value: state.SecretValue{Version: 2}}})
 		wantCause("")
 		pass(65 * day)
 		wantCause("")
@@ -213,7 +213,7 @@ func TestRootCAIsConstrainedToItsDNSZones(t *testing.T) {
 
 func TestFailedValidationsStayWithinACMERateLimits(t *testing.T) {
 	n, start := neededCertificate{name: "app.example.com", issuer: "x", settings: "s"}, time.Unix(1e9, 0)
-	var c topology.Certificate
+	var c state.Certificate
 	var tried []time.Time
 	for now := start; now.Sub(start) < 365*day; now = nextAttempt(n, c, true, now) {
 		c = applyOutcome(c, certificateJobResult{neededCertificate: n, finishedAt: now, failure: attemptFailure{reason: "closed", validations: 1}})

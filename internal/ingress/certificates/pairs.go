@@ -15,7 +15,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -116,8 +116,8 @@ func leafOf(pair []byte, name string) (*x509.Certificate, error) {
 // checkIssuedCertificate returns the outcome for a certificate and key that a CA has issued, or a failure if they are unusable.
 func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) certificateJobResult {
 	leaf, err := leafOf(pair, n.name)
-	if len(pair) > topology.MaxPairBytes {
-		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
+	if len(pair) > state.MaxPairBytes {
+		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), state.MaxPairBytes)
 	}
 	if err != nil {
 		return certificateJobResult{

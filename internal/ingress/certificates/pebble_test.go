@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates/pebbletest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
@@ -44,10 +44,10 @@ func TestACMEOrderIsReusedAcrossElections(t *testing.T) {
 	w.awaitPair("other.example.com", a.IssuingRoot(), nil)
 	wantOrders(t, a, 2)
 
-	account, _ := topology.CertificateKeys(w.State())
+	account, _ := state.CertificateKeys(w.State())
 	w.renew(true)
 	w.awaitPair(app, a.IssuingRoot(), first)
-	if now, _ := topology.CertificateKeys(w.State()); now.Public == account.Public {
+	if now, _ := state.CertificateKeys(w.State()); now.Public == account.Public {
 		t.Error("the account has kept its key")
 	}
 }

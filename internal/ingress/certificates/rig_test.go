@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/certificates/pebbletest"
@@ -37,7 +38,7 @@ type world struct {
 	offline bool
 
 	mu      sync.Mutex
-	state   *topology.State
+	state   *state.State
 	index   uint64
 	changed chan struct{}
 	key     string // the only wrapping key that is not lost
@@ -45,7 +46,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	base := statetest.NewWorld(t)
-	base.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	base.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	return &world{t: t, state: base.State, index: 1000, changed: make(chan struct{}), key: "first", depose: func() {}, offline: true}
 }
 
@@ -53,7 +54,7 @@ func newWorld(t *testing.T) *world {
 func withPebble(t *testing.T, life time.Duration) (*world, *pebbletest.Authority) {
 	w := newWorld(t)
 	ingress := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
-		if account, _ := topology.CertificateKeys(w.State()); !w.deaf.Load() {
+		if account, _ := state.CertificateKeys(w.State()); !w.deaf.Load() {
 			fmt.Fprint(out, path.Base(r.URL.Path)+"."+account.Public)
 		}
 	}))
@@ -73,8 +74,8 @@ func (w *world) elect() {
 	cfg := Config{
 		Host: "h1", Vault: w, Dialer: w, AllowRun: !w.noRun, HookTag: "test-" + strings.ToLower(rand.Text()),
 		Logger:    slog.New(slog.NewTextHandler(w.t.Output(), nil)),
-		Sealer:    func(context.Context, *topology.State) (Seal, error) { return w.seal, nil },
-		Ingresses: func(*topology.State) []Ingress { return []Ingress{{IP: "127.0.0.1", Ready: w.offline}} },
+		Sealer:    func(context.Context, *state.State) (Seal, error) { return w.seal, nil },
+		Ingresses: func(*state.State) []Ingress { return []Ingress{{IP: "127.0.0.1", Ready: w.offline}} },
 	}
 	running.Go(func() { IssueAndRenew(ctx, cfg, w) })
 	w.depose = func() { cancel(); running.Wait() }
@@ -93,7 +94,7 @@ func (w *world) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }
 
-func (w *world) State() *topology.State {
+func (w *world) State() *state.State {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.state
@@ -110,12 +111,12 @@ func (w *world) Changed(revision uint64) <-chan struct{} {
 	return w.changed
 }
 
-func (w *world) Apply(ctx context.Context, c topology.Command) (res topology.Result, err error) {
+func (w *world) Apply(ctx context.Context, c state.Command) (res state.Result, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c = w.state.FillInComputedFields(c)
 	c.At = time.Now().UnixMilli()
-	if _, err := topology.EncodeCommand(c); err != nil || ctx.Err() != nil {
+	if _, err := state.EncodeCommand(c); err != nil || ctx.Err() != nil {
 		return res, errors.Join(err, ctx.Err())
 	}
 	w.index++
@@ -125,17 +126,17 @@ func (w *world) Apply(ctx context.Context, c topology.Command) (res topology.Res
 	return res, nil
 }
 
-func (w *world) must(c topology.Command) {
+func (w *world) must(c state.Command) {
 	w.t.Helper()
 	if res, err := w.Apply(context.Background(), c); err != nil || res.Err != nil {
 		w.t.Fatal(err, res.Err)
 	}
 }
 
-func (w *world) seal(_ string, version int, value []byte) (topology.SecretValue, error) {
+func (w *world) seal(_ string, version int, value []byte) (state.SecretValue, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return topology.SecretValue{Version: version, ID: rand.Text(), Key: w.key, Sealed: value}, nil
+	return state.SecretValue{Version: version, ID: rand.Text(), Key: w.key, Sealed: value}, nil
 }
 
 func (w *world) Lost(_ context.Context, key string) bool {
@@ -144,8 +145,8 @@ func (w *world) Lost(_ context.Context, key string) bool {
 	return key != w.key
 }
 
-func (w *world) Open(ctx context.Context, s *topology.State, name string, version int) ([]byte, error) {
-	v, _ := topology.SecretsOf(s).Value(name, version)
+func (w *world) Open(ctx context.Context, s *state.State, name string, version int) ([]byte, error) {
+	v, _ := state.SecretsOf(s).Value(name, version)
 	if w.Lost(ctx, v.Key) {
 		return nil, errors.New("no voter has its key")
 	}
@@ -154,8 +155,8 @@ func (w *world) Open(ctx context.Context, s *topology.State, name string, versio
 
 func (w *world) setSecret(name string, value []byte) {
 	w.t.Helper()
-	v, _ := w.seal(name, topology.SecretsOf(w.State()).NextVersion(name), value)
-	w.must(topology.Command{PutSecret: &topology.PutSecret{Name: name, Value: v}})
+	v, _ := w.seal(name, state.SecretsOf(w.State()).NextVersion(name), value)
+	w.must(state.Command{PutSecret: &state.PutSecret{Name: name, Value: v}})
 }
 
 // declare applies the ingress, and an app with a route for each name.
@@ -165,14 +166,14 @@ func (w *world) declare(app, tls string, names ...string) {
 	for _, name := range names {
 		spec.Routes = append(spec.Routes, intent.Route{Name: name, Path: "/", Port: "http", TLS: tls})
 	}
-	w.must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}, Ingress: new(w.spec)}}})
+	w.must(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}, Ingress: new(w.spec)}}})
 }
 
 func (w *world) renew(keys bool, names ...string) {
 	w.t.Helper()
 	waittest.For(w.t, "the request to renew", func() error {
-		put, _ := topology.NewRenewal(w.State(), names, keys)
-		res, err := w.Apply(context.Background(), topology.Command{PutCertificates: &put})
+		put, _ := state.NewRenewal(w.State(), names, keys)
+		res, err := w.Apply(context.Background(), state.Command{PutCertificates: &put})
 		if res.Err != nil && res.Err.Kind == topology.RejectConflict { // the agent repeats only this
 			return res.Err
 		} else if err != nil || res.Err != nil {
@@ -182,15 +183,15 @@ func (w *world) renew(keys bool, names ...string) {
 	})
 }
 
-func (w *world) record(name string) topology.Certificate {
-	c, _ := topology.CertificateOf(w.State(), name)
+func (w *world) record(name string) state.Certificate {
+	c, _ := state.CertificateOf(w.State(), name)
 	return c
 }
 
 // served returns the certificate of a name if a client with a root accepts it.
 func (w *world) served(name, root string) (*x509.Certificate, error) {
 	s := w.State()
-	c, _ := topology.CertificateOf(s, name)
+	c, _ := state.CertificateOf(s, name)
 	text, err := w.Open(context.Background(), s, c.Pair.Name, c.Pair.Version)
 	if err != nil {
 		return nil, fmt.Errorf("no pair: %+v", c)
@@ -222,7 +223,7 @@ func (w *world) awaitPair(name, root string, old *x509.Certificate) (leaf *x509.
 	return leaf
 }
 
-func (w *world) awaitCause(name, want string) (f topology.CertificateFailure) {
+func (w *world) awaitCause(name, want string) (f state.CertificateFailure) {
 	w.t.Helper()
 	waittest.For(w.t, "the cause "+want, func() error {
 		if f = w.record(name).Failure; !strings.Contains(f.Why, want) {
@@ -235,6 +236,6 @@ func (w *world) awaitCause(name, want string) (f topology.CertificateFailure) {
 }
 
 func (w *world) meshRoot() string {
-	_, authority := topology.CertificateKeys(w.State())
+	_, authority := state.CertificateKeys(w.State())
 	return authority.Public
 }

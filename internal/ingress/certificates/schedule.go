@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -38,22 +38,22 @@ const (
 type neededCertificate struct {
 	name     string
 	source   certSource
-	secret   topology.SecretRef // the secret's current value, if the source is fromSecret
-	issuer   string             // the Issuer that a recorded certificate must have to be suitable
-	settings string             // digest of the settings for an attempt; see CertificateFailure.Settings
+	secret   state.SecretRef // the secret's current value, if the source is fromSecret
+	issuer   string          // the Issuer that a recorded certificate must have to be suitable
+	settings string          // digest of the settings for an attempt; see CertificateFailure.Settings
 }
 
 func (n neededCertificate) isWildcard() bool { return strings.HasPrefix(n.name, "*.") }
 
 // neededCertificates returns the names that need a certificate in a state, ordered by name.
-func neededCertificates(s *topology.State) (list []neededCertificate) {
-	routes := topology.RoutesOf(s)
+func neededCertificates(s *state.State) (list []neededCertificate) {
+	routes := state.RoutesOf(s)
 	if len(routes) == 0 {
 		return nil
 	}
 
-	spec := topology.IngressOf(s)
-	account, authority := topology.CertificateKeys(s)
+	spec := state.IngressOf(s)
+	account, authority := state.CertificateKeys(s)
 	acme := []any{spec.Authority, spec.AuthorityRoot, spec.Email, spec.Address, spec.HTTPPort, spec.Hosts, account.Public}
 	if hook := spec.DNSHook; hook != nil {
 		acme = append(acme, hook.Command, hook.Wait)
@@ -81,10 +81,10 @@ func neededCertificates(s *topology.State) (list []neededCertificate) {
 	return list
 }
 
-func currentSecretRef(s *topology.State, secret string) topology.SecretRef {
-	x, _ := topology.SecretsOf(s).Get(secret)
+func currentSecretRef(s *state.State, secret string) state.SecretRef {
+	x, _ := state.SecretsOf(s).Get(secret)
 	v, _ := x.Value(x.Current)
-	return topology.SecretRef{Name: secret, Version: v.Version, ID: v.ID}
+	return state.SecretRef{Name: secret, Version: v.Version, ID: v.ID}
 }
 
 func digest(parts ...any) string {
@@ -92,13 +92,13 @@ func digest(parts ...any) string {
 }
 
 // isMetBy reports whether a recorded certificate comes from the source that the route asks for.
-func (n neededCertificate) isMetBy(c topology.Certificate) bool {
+func (n neededCertificate) isMetBy(c state.Certificate) bool {
 	return c.Issuer == n.issuer && (n.source != fromSecret || c.Pair == n.secret)
 }
 
 // nextAttempt returns when to next request a certificate for a DNS name; the zero time means now. Set keyLost if no voter
 // can decrypt the current certificate's private key.
-func nextAttempt(n neededCertificate, c topology.Certificate, keyLost bool, now time.Time) time.Time {
+func nextAttempt(n neededCertificate, c state.Certificate, keyLost bool, now time.Time) time.Time {
 	switch f := c.Failure; {
 	case f.Settings == n.settings && time.Unix(f.Retry, 0).Sub(now) <= maxRetryAfter: // a retry time further ahead means that the clock was set back
 		return time.Unix(f.Retry, 0)
@@ -120,20 +120,20 @@ func advisedRenewalTime(start, end, from, until time.Time) time.Time {
 
 // renewalInfoPeriod returns how often to ask the CA when a certificate should be renewed. It is also the minimum time
 // between obtaining a certificate and renewing it.
-func renewalInfoPeriod(c topology.Certificate) time.Duration {
+func renewalInfoPeriod(c state.Certificate) time.Duration {
 	return max(min(renewalInfoInterval, time.Duration(c.Until-c.From)*time.Second/16), time.Second)
 }
 
 // nextRenewalInfoTime returns the first time after last at which the CA is asked for renewal information. The times depend
 // only on the certificate's record, so elections neither add nor postpone requests.
-func nextRenewalInfoTime(c topology.Certificate, last time.Time) time.Time {
+func nextRenewalInfoTime(c state.Certificate, last time.Time) time.Time {
 	from, step := time.Unix(c.From, 0), renewalInfoPeriod(c)
 	return from.Add((max(last.Sub(from), 0)/step + 1) * step)
 }
 
 // backoff returns the retry delay after a failure. Failed validations get longer delays, because of Let's Encrypt's limits.
 // It allows five per hour for each name. It also eventually blocks a name whose long-term rate exceeds one failure per day.
-func backoff(f topology.CertificateFailure, validated bool) time.Duration {
+func backoff(f state.CertificateFailure, validated bool) time.Duration {
 	switch {
 	case !validated:
 		return min(firstRetry<<min(f.Count-1, 10), longestRetry)
@@ -160,13 +160,13 @@ type certificateJobResult struct {
 
 	pair               []byte // the newly issued certificate chain and its key, as PEM
 	from, until, renew time.Time
-	renewalInfoFor     topology.SecretRef // set if the job only asked when to renew; names the certificate that it asked about
+	renewalInfoFor     state.SecretRef // set if the job only asked when to renew; names the certificate that it asked about
 	failure            attemptFailure
 }
 
 // applyOutcome returns a certificate's record after an outcome. It does not set the reference to a newly issued
 // certificate's secret.
-func applyOutcome(c topology.Certificate, result certificateJobResult) topology.Certificate {
+func applyOutcome(c state.Certificate, result certificateJobResult) state.Certificate {
 	c.Name = result.name
 	switch {
 	case result.renewalInfoFor.ID != "":
@@ -180,7 +180,7 @@ func applyOutcome(c topology.Certificate, result certificateJobResult) topology.
 	}
 
 	f := c.Failure
-	if c.Failure = (topology.CertificateFailure{}); result.failure.reason == "" {
+	if c.Failure = (state.CertificateFailure{}); result.failure.reason == "" {
 		return c
 	}
 	if f.Settings != result.settings {

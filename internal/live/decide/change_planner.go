@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -61,7 +62,7 @@ type changePlanner struct {
 }
 
 func newChangePlanner(input ChangeRequest, limiter *ChangeLimiter, approved bool, now time.Time) *changePlanner {
-	input.Intents = topology.SecretsOf(input.State).PinCurrentVersions(input.State.DisambiguateCronDays(input.Intents))
+	input.Intents = state.SecretsOf(input.State).PinCurrentVersions(input.State.DisambiguateCronDays(input.Intents))
 	return &changePlanner{ChangeRequest: input, limiter: limiter, approved: approved, now: now, wantedCounts: map[string]copyCountHistory{}}
 }
 
@@ -70,7 +71,7 @@ func (c *changePlanner) recordBlockedChange(kind topology.HoldKind, app, format 
 }
 
 // copiesStoppedByRemoving returns the number of copies that the removal of an app ends.
-func (c *changePlanner) copiesStoppedByRemoving(a topology.App) int {
+func (c *changePlanner) copiesStoppedByRemoving(a state.App) int {
 	if a.Spec.PerHost {
 		return len(c.State.PlacementsOf(a.Spec.Name))
 	}
@@ -85,7 +86,7 @@ func (c *changePlanner) planAppChanges() {
 		wanted[spec.Name] = &c.Intents.Apps[i]
 	}
 
-	var ending, others []topology.App
+	var ending, others []state.App
 	var all, ends int
 	for _, a := range c.State.Apps() {
 		next := wanted[a.Spec.Name]
@@ -124,7 +125,7 @@ func (c *changePlanner) planAppChanges() {
 
 // nextAllowedSpec returns the spec that an existing app gets now, or nil if the app is deleted now. The requested spec is nil if
 // the user's program no longer declares the app.
-func (c *changePlanner) nextAllowedSpec(a topology.App, requested *intent.App) *intent.App {
+func (c *changePlanner) nextAllowedSpec(a state.App, requested *intent.App) *intent.App {
 	name, keep := a.Spec.Name, &a.Spec
 	if requested == nil && c.Partial {
 		return keep
@@ -176,7 +177,7 @@ func intentsOf(a intent.App) intent.Intents { return intent.Intents{Apps: []inte
 // describeDestructiveChange describes how a new spec could stop an app's copies or lose their data. It returns "" for a safe
 // change, including a plain scale-down. A user approves the change based on this text, so a scale-down that comes with a
 // destructive change is listed too.
-func describeDestructiveChange(a topology.App, next intent.App) string {
+func describeDestructiveChange(a state.App, next intent.App) string {
 	var parts []string
 	if oldKind, newKind := a.Spec.Kind(), next.Kind(); oldKind != newKind {
 		parts = append(parts, fmt.Sprintf("it would change app %s from %s to %s", next.Name, oldKind, newKind))
@@ -194,7 +195,7 @@ func describeDestructiveChange(a topology.App, next intent.App) string {
 
 // wasRolledBack reports whether the mesh or a user has rolled back the given version of an app, and why. It ignores
 // rollbacks up to the log index given in since.
-func wasRolledBack(a topology.App, version string, since uint64) (why string, ok bool) {
+func wasRolledBack(a state.App, version string, since uint64) (why string, ok bool) {
 	for i, h := range a.History {
 		switch {
 		case h.Version != version || version == a.Version:
@@ -209,7 +210,7 @@ func wasRolledBack(a topology.App, version string, since uint64) (why string, ok
 
 // limitScaleDown applies the safety limits to a requested scale-down or deletion, and returns the copy count that the app
 // gets now. If part of the request must wait, it records the reason.
-func (c *changePlanner) limitScaleDown(a topology.App, requestedCount int) (allowedCount int) {
+func (c *changePlanner) limitScaleDown(a state.App, requestedCount int) (allowedCount int) {
 	name, currentCount, delay := a.Spec.Name, a.Spec.Copies(), c.Program.Limits.LowerAfter.Std()
 	action := fmt.Sprintf("lower the count of %s from %d to %d", name, currentCount, requestedCount)
 	if requestedCount == removedCount {
@@ -271,7 +272,7 @@ func (c *changePlanner) limitScaleDown(a topology.App, requestedCount int) (allo
 // faultBlockingScaleDown checks whether a fault may have caused the request to scale down or delete an app. If so, it returns
 // the reason to wait. For a scale-down, the fault is missing load measurements. For a deletion, it is a lost host that may
 // have the app's data.
-func (c *changePlanner) faultBlockingScaleDown(a topology.App, requestedCount int) (topology.Hold, bool) {
+func (c *changePlanner) faultBlockingScaleDown(a state.App, requestedCount int) (topology.Hold, bool) {
 	name := a.Spec.Name
 	if requestedCount != removedCount {
 		if c.Understated == nil {
@@ -285,8 +286,8 @@ func (c *changePlanner) faultBlockingScaleDown(a topology.App, requestedCount in
 		if planner.IsHostUp(c.Obs.Hosts[h.Name]) {
 			continue
 		}
-		if slices.ContainsFunc(a.Homes, func(home topology.Home) bool { return home.IsOn(*h) }) ||
-			slices.ContainsFunc(placed, func(p topology.Placement) bool { return p.Host == h.Name }) && c.HasData(name) {
+		if slices.ContainsFunc(a.Homes, func(home state.Home) bool { return home.IsOn(*h) }) ||
+			slices.ContainsFunc(placed, func(p state.Placement) bool { return p.Host == h.Name }) && c.HasData(name) {
 			why := fmt.Sprintf("the lost host %s may have its data; if the host is gone for good, run ganglion remove --force %[1]s", h.Name)
 			return topology.Hold{Kind: topology.HoldLostHost, Why: why}, true
 		}
@@ -300,14 +301,14 @@ func (c *changePlanner) planRuleAndSenseChanges() {
 	present := c.State.DeclarationsInSet(c.Program.Set)
 	c.before.Reflexes, c.before.Senses = present.Reflexes, present.Senses
 	c.after.Reflexes, c.after.Senses = slices.Clone(c.Intents.Reflexes), slices.Clone(c.Intents.Senses)
-	if keys := topology.KeysOf(c.Intents); c.Partial {
+	if keys := state.KeysOf(c.Intents); c.Partial {
 		for _, r := range present.Reflexes {
-			if !slices.Contains(keys, topology.ReflexKey(r.Name)) {
+			if !slices.Contains(keys, state.ReflexKey(r.Name)) {
 				c.after.Reflexes = append(c.after.Reflexes, r)
 			}
 		}
 		for _, x := range present.Senses {
-			if !slices.Contains(keys, topology.SenseKey(x.Name)) {
+			if !slices.Contains(keys, state.SenseKey(x.Name)) {
 				c.after.Senses = append(c.after.Senses, x)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -77,7 +78,7 @@ func TestAutoscalingKeepsToItsRateAndScaleDownLimitsUnderRandomInputs(t *testing
 			}
 		}
 		data := statetest.SnapshotOf(t, d.State)
-		if back, err := topology.Read(bytes.NewReader(data)); err != nil || !bytes.Equal(data, statetest.SnapshotOf(t, back)) {
+		if back, err := state.Read(bytes.NewReader(data)); err != nil || !bytes.Equal(data, statetest.SnapshotOf(t, back)) {
 			t.Fatalf("seed %d: the snapshot differs when read and written again: %v", seed, err)
 		}
 	}

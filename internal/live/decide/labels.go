@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -14,7 +14,7 @@ const (
 )
 
 // lastReportedLabels returns the labels that a host last reported to any leader, or nil if they are unknown.
-func lastReportedLabels(h *topology.Host, o topology.HostObs) map[string]string {
+func lastReportedLabels(h *state.Host, o state.HostObs) map[string]string {
 	switch {
 	case o.Labels != nil && o.Reported:
 		return o.Labels
@@ -26,11 +26,11 @@ func lastReportedLabels(h *topology.Host, o topology.HostObs) map[string]string 
 
 // ChangedLabels builds the command that saves changed host labels in the Raft state. It returns false if no label has
 // changed, or if none of the given queries from users' programs asks for a label.
-func ChangedLabels(state *topology.State, obs topology.Observations, queries []intent.Read) (c topology.RecordLabels, ok bool) {
-	if state.FeatureLevel() < topology.LineageLevel || !slices.ContainsFunc(queries, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
+func ChangedLabels(st *state.State, obs state.Observations, queries []intent.Read) (c state.RecordLabels, ok bool) {
+	if st.FeatureLevel() < state.LineageLevel || !slices.ContainsFunc(queries, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
 		return c, false
 	}
-	for h := range state.EachHost() {
+	for h := range st.EachHost() {
 		labels, size := lastReportedLabels(h, obs.Hosts[h.Name]), 0
 		for name, value := range labels { // order does not matter
 			size += len(name) + len(value)
@@ -39,7 +39,7 @@ func ChangedLabels(state *topology.State, obs topology.Observations, queries []i
 			labels = nil
 		}
 		if same := maps.Equal(labels, h.Labels) && (labels == nil) == (h.Labels == nil); !same && len(c.Hosts) < maxLabelHosts {
-			c.Hosts = append(c.Hosts, topology.HostLabels{Host: h.Name, ID: h.ID, Labels: labels})
+			c.Hosts = append(c.Hosts, state.HostLabels{Host: h.Name, ID: h.ID, Labels: labels})
 		}
 	}
 	return c, len(c.Hosts) > 0

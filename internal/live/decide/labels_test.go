@@ -5,22 +5,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 func TestHostLabelsSurviveALeaderChange(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
-	d.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	d.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	paris, reads := map[string]string{"site": "paris"}, []intent.Read{{Topic: intent.TopicLabel, Name: "site"}}
-	d.obs.Hosts["h1"] = topology.HostObs{Reported: true, Labels: paris}
-	d.obs.Hosts["h3"] = topology.HostObs{Reported: true, Labels: map[string]string{"site": strings.Repeat("x", maxLabelBytes)}}
+	d.obs.Hosts["h1"] = state.HostObs{Reported: true, Labels: paris}
+	d.obs.Hosts["h3"] = state.HostObs{Reported: true, Labels: map[string]string{"site": strings.Repeat("x", maxLabelBytes)}}
 	if c, ok := ChangedLabels(d.State, d.obs, []intent.Read{{Topic: intent.TopicHosts}}); ok {
 		t.Errorf("no label is read, and the command is %+v", c)
 	}
 	c, _ := ChangedLabels(d.State, d.obs, reads)
-	d.Must(topology.Command{RecordLabels: &c})
-	for _, obs := range []topology.Observations{d.obs, {}} {
+	d.Must(state.Command{RecordLabels: &c})
+	for _, obs := range []state.Observations{d.obs, {}} {
 		if c, ok := ChangedLabels(d.State, obs, reads); ok {
 			t.Errorf("nothing has changed, and the command is %+v", c)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -26,7 +27,7 @@ func withEnv(value string) func(*intent.App) {
 // desk is a mesh with the program infra, and a leader that steps once a second.
 type desk struct {
 	*statetest.World
-	obs      topology.Observations
+	obs      state.Observations
 	governor *ChangeLimiter
 	now      time.Time
 	seen     map[uint64]time.Time // when this leader first saw each spent change
@@ -40,18 +41,18 @@ type desk struct {
 func newDesk(t testing.TB, limits intent.LiveLimits) *desk {
 	d := &desk{World: statetest.NewWorld(t), governor: new(ChangeLimiter), now: time.Unix(1e9, 0), seen: map[uint64]time.Time{}}
 	d.Enrol("h1", "h2", "h3")
-	up := topology.HostObs{Alive: true, Reported: true}
-	d.obs = topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{"h1": up, "h2": up, "h3": up}}
+	up := state.HostObs{Alive: true, Reported: true}
+	d.obs = state.Observations{Settled: true, Hosts: map[string]state.HostObs{"h1": up, "h2": up, "h3": up}}
 	d.apply(limits)
 	return d
 }
 
 func (d *desk) apply(limits intent.LiveLimits, adopt ...string) {
-	spec := topology.ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": someDigest}, Limits: limits.WithDefaults()}
-	d.Must(topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: adopt}})
+	spec := state.ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": someDigest}, Limits: limits.WithDefaults()}
+	d.Must(state.Command{PutProgram: &state.PutProgram{Spec: spec, Adopt: adopt}})
 }
 
-func (d *desk) program() topology.Program {
+func (d *desk) program() state.Program {
 	p, _ := d.State.Program("infra")
 	return p
 }
@@ -67,14 +68,14 @@ func (d *desk) step() bool {
 		d.obs.Spent[index] = d.now.Sub(d.seen[index])
 	}
 	if c, ok := RateLimitExpiryCommand(d.program(), d.obs); ok {
-		d.Must(topology.Command{SetProgram: &c})
+		d.Must(state.Command{SetProgram: &c})
 	}
 	d.last = d.governor.FilterChanges(ChangeRequest{
 		State: d.State, Obs: d.obs, Program: d.program(), Intents: d.output.Normalize(), Partial: d.partial,
 		HasData: func(app string) bool { return app == "files" }, Approved: d.approved, By: "ann",
 	}, d.now)
 	if d.approved = ""; d.last.Put != nil {
-		d.Must(topology.Command{PutIntents: d.last.Put})
+		d.Must(state.Command{PutIntents: d.last.Put})
 		d.governor.RecordCommit(d.last, d.now)
 	}
 	return d.last.Put != nil
@@ -222,7 +223,7 @@ func TestLiveProgramIsBlockedAfterTooManyChanges(t *testing.T) {
 	}
 	d.has("worker=10 | limit")
 	put := buildPutIntents(ChangeRequest{State: d.State, Program: d.program()}, d.output, intent.Diff(d.State.DeclarationsInSet("infra"), d.output), "")
-	if why := d.Refuse(topology.RejectConflict, topology.Command{PutIntents: put}); !strings.Contains(why, "10 changes") {
+	if why := d.Refuse(topology.RejectConflict, state.Command{PutIntents: put}); !strings.Contains(why, "10 changes") {
 		t.Errorf("a voter says: %s", why)
 	}
 	d.wants(9*time.Minute, app("worker", 11))
@@ -246,11 +247,11 @@ func TestLiveProgramWhoseOutputOscillatesIsBlocked(t *testing.T) {
 // finish records the end of the rollout of web.
 func (d *desk) finish(outcome topology.Outcome) {
 	r := d.App("web").Rollout
-	c := topology.SetRollout{App: "web", Rollout: r, Revert: outcome == topology.OutcomeRolledBack}
+	c := state.SetRollout{App: "web", Rollout: r, Revert: outcome == topology.OutcomeRolledBack}
 	if c.Rollout.Reason = "it exits"; !c.Revert {
 		c.Rollout.Outcome = outcome
 	}
-	d.Must(topology.Command{SetRollout: &c})
+	d.Must(state.Command{SetRollout: &c})
 }
 
 func TestRolledBackVersionIsNotTriedAgain(t *testing.T) {
@@ -258,7 +259,7 @@ func TestRolledBackVersionIsNotTriedAgain(t *testing.T) {
 		"by the mesh": func(d *desk) { d.finish(topology.OutcomeRolledBack) },
 		"by a user": func(d *desk) {
 			d.finish(topology.OutcomeDone)
-			d.Must(topology.Command{Rollback: &topology.Rollback{App: "web"}})
+			d.Must(state.Command{Rollback: &state.Rollback{App: "web"}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -296,10 +297,10 @@ func TestFreezeAndMassFailureBlockChanges(t *testing.T) {
 	d.obs.Freeze.All = true
 	d.wants(moment, app("a", 2), app("b", 2))
 	d.has("a=1 b=1 | frozen")
-	d.obs.Freeze = topology.Freeze{Apps: []string{"a"}}
+	d.obs.Freeze = state.Freeze{Apps: []string{"a"}}
 	d.wants(moment, app("a", 2), app("b", 2))
 	d.has("a=1 b=2 | frozen")
-	d.obs.Freeze, d.obs.Hosts["h2"], d.obs.Hosts["h3"] = topology.Freeze{}, topology.HostObs{}, topology.HostObs{}
+	d.obs.Freeze, d.obs.Hosts["h2"], d.obs.Hosts["h3"] = state.Freeze{}, state.HostObs{}, state.HostObs{}
 	d.wants(moment, app("a", 2), app("b", 2))
 	d.has("a=1 b=2 | gate")
 }
@@ -307,7 +308,7 @@ func TestFreezeAndMassFailureBlockChanges(t *testing.T) {
 func TestLiveProgramCannotTakeOverAppsThatItDoesNotOwn(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Put(app("free", 1))
-	d.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intentsOf(app("taken", 1)), Set: "other"}})
+	d.Must(state.Command{PutIntents: &state.PutIntents{Intents: intentsOf(app("taken", 1)), Set: "other"}})
 	d.wants(moment, app("free", 2))
 	d.has("| failed")
 	d.apply(intent.LiveLimits{}, "free", "taken")
@@ -319,7 +320,7 @@ func TestLiveProgramCannotTakeOverAppsThatItDoesNotOwn(t *testing.T) {
 func TestLiveProgramOutputBasedOnAnOutdatedStateIsRefused(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	in := ChangeRequest{State: d.State, Obs: d.obs, Program: d.program(), Intents: intentsOf(app("old", 1))}
-	stale := topology.Command{PutIntents: new(ChangeLimiter).FilterChanges(in, d.now).Put}
+	stale := state.Command{PutIntents: new(ChangeLimiter).FilterChanges(in, d.now).Put}
 	d.wants(moment, app("new", 1))
 	d.Refuse(topology.RejectConflict, stale)
 }
@@ -338,15 +339,15 @@ func TestDecisionHistoryOfALiveProgramIsBounded(t *testing.T) {
 		d.wants(moment, app("worker", n+1))
 	}
 	list := d.program().Decisions
-	if len(list) != topology.MaxDecisions || list[len(list)-1].Changes[0].String() != "raised the count to 30" {
+	if len(list) != state.MaxDecisions || list[len(list)-1].Changes[0].String() != "raised the count to 30" {
 		t.Errorf("got %+v", list)
 	}
 	var many []intent.App
-	for n := range topology.MaxLiveChanges + 7 {
+	for n := range state.MaxLiveChanges + 7 {
 		many = append(many, app(fmt.Sprint("a", n), 1))
 	}
 	d.wants(moment, slices.Concat(d.output.Apps, many)...)
-	if last := d.program().Decisions[topology.MaxDecisions-1]; last.More != 7 {
+	if last := d.program().Decisions[state.MaxDecisions-1]; last.More != 7 {
 		t.Errorf("%d changes and %d more", len(last.Changes), last.More)
 	}
 }
@@ -355,29 +356,29 @@ func TestSnapshotRestoreReplacesTheLivePrograms(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{Changes: 3})
 	d.wants(moment, app("worker", 1))
 	saved := d.State.ToRestoreCommand()
-	d.Must(topology.Command{SetProgram: &topology.SetProgram{Set: "infra", Op: topology.ProgramDelete}})
+	d.Must(state.Command{SetProgram: &state.SetProgram{Set: "infra", Op: state.ProgramDelete}})
 	without := d.State.ToRestoreCommand()
-	if changes := topology.RestoreChanges(d.State, saved); len(changes) != 1 || changes[0].Kind != intent.ChangeLive || changes[0].Op != intent.OpAdd {
+	if changes := state.RestoreChanges(d.State, saved); len(changes) != 1 || changes[0].Kind != intent.ChangeLive || changes[0].Op != intent.OpAdd {
 		t.Errorf("the restore would change %+v", changes)
 	}
-	d.Refuse(topology.RejectInvalid, topology.Command{Restore: &topology.Restore{
-		MeshID: saved.MeshID, Programs: []topology.Program{{ProgramSpec: topology.ProgramSpec{Set: "infra", Binaries: saved.Programs[0].Binaries}}},
+	d.Refuse(topology.RejectInvalid, state.Command{Restore: &state.Restore{
+		MeshID: saved.MeshID, Programs: []state.Program{{ProgramSpec: state.ProgramSpec{Set: "infra", Binaries: saved.Programs[0].Binaries}}},
 	}})
-	d.Must(topology.Command{Restore: &saved})
+	d.Must(state.Command{Restore: &saved})
 	if d.wants(moment, app("worker", 2)); d.program().Limits.Changes != 3 || len(d.State.AlwaysRetainedPackages()) != 1 {
 		t.Errorf("got %+v", d.program())
 	}
-	if d.Must(topology.Command{Restore: &without}); len(d.State.Programs()) != 0 {
+	if d.Must(state.Command{Restore: &without}); len(d.State.Programs()) != 0 {
 		t.Error("a program outlives the restore of a snapshot without it")
 	}
 }
 
 func TestLiveProgramMustBeSignedIfSignaturesAreRequired(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
-	d.Must(topology.Command{SetSigning: &topology.SetSigning{Trust: &topology.SigningKey{Name: "ci", Key: "key"}}})
-	d.Must(topology.Command{SetSigning: &topology.SetSigning{Require: new(true)}})
-	d.Refuse(topology.RejectConflict, topology.Command{PutProgram: &topology.PutProgram{Spec: d.program().ProgramSpec}})
-	d.Must(topology.Command{PutSignature: &topology.PutSignature{Digest: someDigest, Key: "key", Text: "signature"}})
+	d.Must(state.Command{SetSigning: &state.SetSigning{Trust: &state.SigningKey{Name: "ci", Key: "key"}}})
+	d.Must(state.Command{SetSigning: &state.SetSigning{Require: new(true)}})
+	d.Refuse(topology.RejectConflict, state.Command{PutProgram: &state.PutProgram{Spec: d.program().ProgramSpec}})
+	d.Must(state.Command{PutSignature: &state.PutSignature{Digest: someDigest, Key: "key", Text: "signature"}})
 	d.apply(intent.LiveLimits{})
 }
 
@@ -412,8 +413,8 @@ func TestBlockedLiveProgramChangeNamesTheLimitToRaise(t *testing.T) {
 func TestRemovingDataOnALostHostCannotBeApproved(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("old", 1, withVolume), app("till", 1, withVolume))
-	d.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
-	d.obs.Hosts["h2"] = topology.HostObs{}
+	d.Must(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
+	d.obs.Hosts["h2"] = state.HostObs{}
 	d.wants(moment)
 	d.has("old=1 till=1 | approval lost_host")
 	d.approve()
@@ -421,7 +422,7 @@ func TestRemovingDataOnALostHostCannotBeApproved(t *testing.T) {
 		t.Error("an approval is offered")
 	}
 	h2, _ := d.State.Host("h2")
-	d.Must(topology.Command{RemoveHost: &topology.RemoveHost{Name: "h2", ID: h2.ID}})
+	d.Must(state.Command{RemoveHost: &state.RemoveHost{Name: "h2", ID: h2.ID}})
 	d.wants(moment)
 	d.has("till=1 | approval")
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
@@ -22,7 +23,7 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 		case intent.ChangeIngress:
 			return decls, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
 		default:
-			return decls, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), topology.Clip(name))
+			return decls, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), state.Clip(name))
 		}
 	}
 
@@ -30,7 +31,7 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 	source := func(source string, _ bool) (string, error) {
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == intent.SourcePin(source) })
 		if at < 0 {
-			return "", fmt.Errorf("the program did not name %s when it was applied; name it with m.PinSource, and apply the program again", topology.Clip(source))
+			return "", fmt.Errorf("the program did not name %s when it was applied; name it with m.PinSource, and apply the program again", state.Clip(source))
 		}
 		return pins[at].Digest, nil
 	}
@@ -38,7 +39,7 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 	for i, app := range decls.Apps {
 		if app.Run.Build != nil {
 			return decls, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image",
-				topology.Clip(app.Name))
+				state.Clip(app.Name))
 		}
 		app, err := app.WithSources(source)
 		if err != nil {
@@ -52,7 +53,7 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == app.Run.Source() })
 		if at < 0 {
 			return decls, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again",
-				app.Name, topology.Clip(app.Run.Source()))
+				app.Name, state.Clip(app.Run.Source()))
 		}
 		if app.Run.Image == "" {
 			decls.Apps[i].Run.Artifact = pins[at].Digest

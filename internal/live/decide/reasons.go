@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -36,7 +37,7 @@ func newChangeExplainer(input ChangeRequest) changeExplainer {
 // program's own stated reason is put at the front if it differs from last time. For a scale-down it is included even if
 // unchanged, because scale-downs are delayed and their reason may be old.
 func (e changeExplainer) explain(c topology.LiveChange) string {
-	key, list := topology.KeyOf(c.Kind, c.Name), e.inputChanges
+	key, list := state.KeyOf(c.Kind, c.Name), e.inputChanges
 	statedReason, oldTime, newTime := e.now.Output.Because[key], e.before.View.Time, e.now.View.Time
 	switch {
 	case statedReason != "" && (statedReason != e.before.Output.Because[key] || c.To < c.From):

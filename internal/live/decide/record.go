@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -22,14 +22,14 @@ type ProgramRun struct {
 // maxRecordJSON bounds a record before it is compressed.
 const maxRecordJSON = 16 << 20
 
-// Encode returns the record as gzipped JSON, for topology.LiveDecision.Record. It returns nil if the record is too
+// Encode returns the record as gzipped JSON, for state.LiveDecision.Record. It returns nil if the record is too
 // large.
 func (run ProgramRun) Encode() []byte {
 	text, err := json.Marshal(run)
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
 	_, _ = w.Write(text) // a write to a memory buffer cannot fail
-	if errors.Join(err, w.Close()) != nil || len(text) > maxRecordJSON || out.Len() > topology.MaxRecord {
+	if errors.Join(err, w.Close()) != nil || len(text) > maxRecordJSON || out.Len() > state.MaxRecord {
 		return nil
 	}
 	return out.Bytes()

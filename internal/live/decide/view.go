@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -20,8 +21,8 @@ type SamplesByQuery map[intent.Read][]intent.Sample
 
 // MeshViewInputs holds the cluster data from which the input of a user's program is built.
 type MeshViewInputs struct {
-	State  *topology.State
-	Obs    topology.Observations
+	State  *state.State
+	Obs    state.Observations
 	Now    time.Time
 	Vitals func(host string) *intent.Vitals // returns nil if the host's vitals are stale
 	Rights topology.Rights                  // the program's access rights; the view omits apps outside of them
@@ -75,7 +76,7 @@ func DescribeMissingInput(query intent.Read, reason string) string {
 // UnknownAppMessage detects a query that can never be answered, because it names an unknown app. An app is unknown if it is neither
 // in the cluster nor in the recorded output. The result is a message for the user, or "" if the query is fine.
 func (run ProgramRun) UnknownAppMessage(query intent.Read) string {
-	if _, exists := run.View.Apps[query.App]; exists || query.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), query.App) {
+	if _, exists := run.View.Apps[query.App]; exists || query.App == "" || slices.Contains(state.KeysOf(run.Output.Intents), query.App) {
 		return ""
 	}
 	return "there is no app " + query.App + "; declare the app before this read, or ask Exists() first"

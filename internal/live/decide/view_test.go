@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
@@ -17,9 +18,9 @@ func TestLiveProgramSeesHostStatesAndOnlyPermittedApps(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Enrol("h4")
 	d.Put(app("mine", 2), app("other", 1))
-	d.Must(topology.Command{SetDrain: &topology.SetDrain{Host: "h2", Drain: topology.DrainDraining}})
-	d.obs.Hosts["h3"] = topology.HostObs{Reported: true, ReportAge: time.Minute, Labels: map[string]string{"gpu": "a"}}
-	d.obs.Hosts["h4"] = topology.HostObs{Alive: true, Joining: true}
+	d.Must(state.Command{SetDrain: &state.SetDrain{Host: "h2", Drain: topology.DrainDraining}})
+	d.obs.Hosts["h3"] = state.HostObs{Reported: true, ReportAge: time.Minute, Labels: map[string]string{"gpu": "a"}}
+	d.obs.Hosts["h4"] = state.HostObs{Alive: true, Joining: true}
 	view := BuildMeshView(MeshViewInputs{
 		State: d.State, Obs: d.obs, Vitals: func(string) *intent.Vitals { return nil },
 		Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"mine"}},
@@ -155,7 +156,7 @@ func TestReasonOfAProgramRunNamesTheChangedInputs(t *testing.T) {
 		view := intent.ViewData{Time: time.Unix(60*minute, 0).UTC(), Hosts: map[string]intent.HostData{"h2": {State: h2}}}
 		return ProgramRun{View: view, Output: intent.Output{Because: map[string]string{"w": because}}}
 	}
-	p := topology.Program{Decisions: []topology.LiveDecision{{Index: 1, Record: record("jobs was 1", 0, "").Encode()}}}
+	p := state.Program{Decisions: []state.LiveDecision{{Index: 1, Record: record("jobs was 1", 0, "").Encode()}}}
 	for _, c := range []struct {
 		now  ProgramRun
 		to   int

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -48,7 +48,7 @@ func NewCollector(ask func(ctx context.Context, host string, req api.SampleReque
 // The second result explains each metric that is unavailable. A rate needs two measurements, so until the second one
 // arrives, it appears in both maps. Sample.Rate is set only for metrics whose rate is queried.
 func (c *Collector) Collect(
-	ctx context.Context, queries []intent.Read, state *topology.State, obs topology.Observations,
+	ctx context.Context, queries []intent.Read, state *state.State, obs state.Observations,
 ) (values map[intent.Read][]intent.Sample, whyMissing map[intent.Read]string) {
 	sources, whyMissing := findMetricSources(queries, state, obs)
 	needed := map[metricSource]bool{} // the sources to read; true if a source's rates are needed too
@@ -138,7 +138,7 @@ func sampleRequest(list []*sourceHistory, keep time.Duration) api.SampleRequest 
 // findMetricSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no
 // source, the second map says why.
 func findMetricSources(
-	queries []intent.Read, state *topology.State, obs topology.Observations,
+	queries []intent.Read, state *state.State, obs state.Observations,
 ) (sources map[intent.Read][]metricSource, whyMissing map[intent.Read]string) {
 	sources, whyMissing = map[intent.Read][]metricSource{}, map[intent.Read]string{}
 	ready := sync.OnceValue(func() map[string][]metricSource { return readyCopies(state, obs) })
@@ -166,7 +166,7 @@ func findMetricSources(
 
 // readyCopies returns the ready copies on hosts that report, by app. It leaves out copies that are no longer placed on their
 // host: a host that was cut off returns with copies that run elsewhere by now, and they would count twice.
-func readyCopies(state *topology.State, obs topology.Observations) map[string][]metricSource {
+func readyCopies(state *state.State, obs state.Observations) map[string][]metricSource {
 	ready := map[string][]metricSource{}
 	for name, host := range obs.Hosts {
 		for key := range host.Copies {
@@ -179,7 +179,7 @@ func readyCopies(state *topology.State, obs topology.Observations) map[string][]
 	return ready
 }
 
-func copiesToPoll(query intent.Read, state *topology.State, ready []metricSource) (list []metricSource, whyNone string) {
+func copiesToPoll(query intent.Read, state *state.State, ready []metricSource) (list []metricSource, whyNone string) {
 	asked := intent.Read{Topic: query.Topic, App: query.App, Name: query.Name}
 	if query.Topic == intent.TopicRate {
 		asked.Topic = intent.TopicMetric
@@ -207,7 +207,7 @@ func copiesToPoll(query intent.Read, state *topology.State, ready []metricSource
 	return list, ""
 }
 
-func hostsToPollForSense(query intent.Read, state *topology.State, obs topology.Observations) (list []metricSource, whyNone string) {
+func hostsToPollForSense(query intent.Read, state *state.State, obs state.Observations) (list []metricSource, whyNone string) {
 	asked := intent.Read{Topic: intent.TopicSense, Name: query.Name}
 	sense, declared := state.Sense(query.Name)
 	_, enrolled := state.Host(query.Host)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -30,7 +31,7 @@ var (
 type rig struct {
 	*testing.T
 	world   *statetest.World
-	obs     topology.Observations
+	obs     state.Observations
 	c       *Collector
 	answers map[string]api.Samples
 	errs    map[string]error // errHang: no answer until the time-out
@@ -44,10 +45,10 @@ var errHang = errors.New("hangs")
 func withRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{T: t, world: statetest.NewWorld(t), answers: map[string]api.Samples{}, errs: map[string]error{}}
-		r.obs.Hosts = map[string]topology.HostObs{}
+		r.obs.Hosts = map[string]state.HostObs{}
 		r.enrol("h1", "h2", "h3")
 		scraped := statetest.Declaring(map[string]intent.Port{"http": {Scrape: "/metrics"}})
-		r.world.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{
+		r.world.Must(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{
 			Apps:   []intent.App{statetest.NewApp("queue", intent.MaxCopies, scraped), statetest.NewApp("plain", 1)},
 			Senses: []intent.Sense{{Name: "heat", Command: []string{"/bin/heat"}}, {Name: "conf", Files: []string{"/etc/conf"}}},
 		}.Normalize()}})
@@ -69,14 +70,14 @@ func withRig(t *testing.T, test func(*rig)) {
 func (r *rig) enrol(hosts ...string) {
 	r.world.Enrol(hosts...)
 	for _, h := range hosts {
-		r.obs.Hosts[h] = topology.HostObs{Alive: true, Reported: true, Copies: map[topology.CopyKey]topology.CopyObs{}}
+		r.obs.Hosts[h] = state.HostObs{Alive: true, Reported: true, Copies: map[topology.CopyKey]state.CopyObs{}}
 	}
 }
 
 func (r *rig) ready(host string, n, pid int) {
-	p := topology.Placement{App: "queue", N: n, Host: host, Version: r.world.App("queue").Version, Ports: map[string]int{"http": 20000 + n}}
-	r.world.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{p}}})
-	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = topology.CopyObs{Ready: true, Pid: pid}
+	p := state.Placement{App: "queue", N: n, Host: host, Version: r.world.App("queue").Version, Ports: map[string]int{"http": 20000 + n}}
+	r.world.Must(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{p}}})
+	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = state.CopyObs{Ready: true, Pid: pid}
 }
 
 func (r *rig) copy(host string, n int, c api.CopySamples) {
@@ -176,7 +177,7 @@ func TestMetricCountsAsMissingIfACopyCannotBeSampled(t *testing.T) {
 		r.want("queue/1 on h2: GET /metrics: status 500", time.Second, jobs)
 		r.copy("h2", 1, api.CopySamples{})
 		r.want("[copy:0 host:h1]=900", 2*time.Second, jobs)
-		r.obs.Hosts["h1"] = topology.HostObs{Copies: r.obs.Hosts["h1"].Copies}
+		r.obs.Hosts["h1"] = state.HostObs{Copies: r.obs.Hosts["h1"].Copies}
 		r.want("queue/1 on h2 has no series jobs", 0, jobs)
 		clear(r.obs.Hosts["h2"].Copies)
 		r.want("no copy of queue is ready", 0, jobs)
@@ -185,7 +186,7 @@ func TestMetricCountsAsMissingIfACopyCannotBeSampled(t *testing.T) {
 
 func TestUnavailableMetricsAreExplainedWithoutARequest(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.obs.Hosts["h3"] = topology.HostObs{}
+		r.obs.Hosts["h3"] = state.HostObs{}
 		for read, why := range map[intent.Read]string{
 			{Topic: intent.TopicCPU, App: "none"}:                "there is no app none",
 			{Topic: intent.TopicRate, App: "plain", Name: "x"}:   "app plain has no port with scrape",

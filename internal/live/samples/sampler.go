@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -19,7 +20,7 @@ import (
 // concurrent use.
 type Sampler struct {
 	HostAddr    func() string
-	Assignments func() topology.HostAssignments
+	Assignments func() state.HostAssignments
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // returns the request counters of this host's ingress

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -45,15 +45,15 @@ func page(text string) http.HandlerFunc {
 // queue/1 and the ready other/0 all have the ports.
 func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 	var reports []copies.CopyReport
-	var assigned topology.HostAssignments
+	var assigned state.HostAssignments
 	for _, id := range []workload.CopyID{{App: "other"}, {App: "queue"}, {App: "queue", N: 1}} {
-		r := copies.CopyReport{ID: id, CopyObs: topology.CopyObs{Ready: id.N == 0}, Ports: map[string]int{"unscraped": 0}}
+		r := copies.CopyReport{ID: id, CopyObs: state.CopyObs{Ready: id.N == 0}, Ports: map[string]int{"unscraped": 0}}
 		spec := intent.App{Ports: map[string]intent.Port{"unscraped": {}}}
 		for i, port := range ports {
 			r.Ports[fmt.Sprint("p", i)], spec.Ports[fmt.Sprint("p", i)] = port, intent.Port{Scrape: "/metrics"}
 		}
 		reports = append(reports, r)
-		assigned.Assignments = append(assigned.Assignments, topology.Assignment{Placement: topology.Placement{App: id.App, N: id.N}, Spec: spec})
+		assigned.Assignments = append(assigned.Assignments, state.Assignment{Placement: state.Placement{App: id.App, N: id.N}, Spec: spec})
 	}
 	var req api.SampleRequest
 	for _, name := range names {
@@ -62,7 +62,7 @@ func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 	got := Sampler{
 		Scrapes:     &Scrapes{},
 		HostAddr:    func() string { return hostAddr },
-		Assignments: func() topology.HostAssignments { return assigned },
+		Assignments: func() state.HostAssignments { return assigned },
 		Reports:     func() []copies.CopyReport { return reports },
 	}.Sample(t.Context(), req)
 	c := got.Copies["queue/0"]

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // trafficSources lists the hosts to poll for an app's HTTP traffic: all those with a working ingress. Queries for the
 // request rate and for the latency use the same sources.
-func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []metricSource, why string) {
+func trafficSources(read intent.Read, state *state.State, obs state.Observations) (list []metricSource, why string) {
 	switch app, ok := state.App(read.App); {
 	case !ok:
 		return nil, "there is no app " + read.App

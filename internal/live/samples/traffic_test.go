@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
@@ -17,7 +17,7 @@ func TestTrafficOfAllIngressHosts(t *testing.T) {
 			a.Routes = []intent.Route{{Name: "app.example.com", Port: "http", TLS: intent.TLSOff}}
 		}))
 		served := func(host string, fast, slow uint64) { // the slow ones have failed
-			r.obs.Hosts[host] = topology.HostObs{Alive: true, Ingress: true}
+			r.obs.Hosts[host] = state.HostObs{Alive: true, Ingress: true}
 			r.answers[host] = api.Samples{Traffic: []api.Traffic{
 				{App: "web", Codes: map[int]uint64{200: fast, 503: slow}, Durations: []api.Bucket{{LE: 0.1, Count: fast}, {LE: 1, Count: fast + slow}}, Timed: fast + slow},
 				{App: "other", Codes: map[int]uint64{404: fast}},

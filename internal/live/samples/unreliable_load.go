@@ -4,13 +4,14 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // MayUnderstateLoad reports whether the collected metrics may show less load than an app really has. That happens under overload,
 // when scrapes fail or copies become unready. If so, the first result explains why the app must not be scaled down.
-func (c *Collector) MayUnderstateLoad(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool) {
+func (c *Collector) MayUnderstateLoad(app string, state *state.State, obs state.Observations) (topology.Hold, bool) {
 	hold := func(kind topology.HoldKind, format string, args ...any) (topology.Hold, bool) {
 		return topology.Hold{Kind: kind, App: app, Why: fmt.Sprintf(format, args...)}, true
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -25,7 +26,7 @@ func TestAppLoadIsFlaggedAsUnderstatedIfACopyIsNotMeasured(t *testing.T) {
 		r.collect(20*time.Second, jobs)
 		r.wantUnderstated("queue", "the metric jobs of app queue is missing: queue/1 on h2: too slow")
 		r.wantUnderstated("plain", "")
-		r.obs.Hosts["h2"].Copies[topology.CopyKey{App: "queue", N: 1}] = topology.CopyObs{}
+		r.obs.Hosts["h2"].Copies[topology.CopyKey{App: "queue", N: 1}] = state.CopyObs{}
 		r.collect(0, jobs)
 		r.wantUnderstated("queue", "queue/1 is not ready, so its load is not measured")
 	})

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -35,14 +35,14 @@ type keysAnswer struct {
 	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
 	Leads bool  `json:"leads,omitempty"` // the sender is the leader
 
-	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.RecoveryCountInLogIndex
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see state.RecoveryCountInLogIndex
 
 	GossipAddr string `json:"gossip_addr,omitempty"` // the sender's gossip address; set only if Fresh is true
 
-	Cert    []byte                    `json:"cert,omitempty"` // the renewed certificate, PEM-encoded
-	Gossip  *trust.GossipKeys         `json:"gossip,omitempty"`
-	Gone    *topology.HostAssignments `json:"gone,omitempty"` // the final assignments of a removed host
-	Refused string                    `json:"refused,omitempty"`
+	Cert    []byte                 `json:"cert,omitempty"` // the renewed certificate, PEM-encoded
+	Gossip  *trust.GossipKeys      `json:"gossip,omitempty"`
+	Gone    *state.HostAssignments `json:"gone,omitempty"` // the final assignments of a removed host
+	Refused string                 `json:"refused,omitempty"`
 }
 
 // requestKeysFrom requests keys from the host at addr, and may set this host's mesh time from the answer.
@@ -113,9 +113,9 @@ func (i *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 	// Check leadership before reading the state. A true result means that all earlier log entries have been applied, so the
 	// state read below is current.
 	leads := i.leading()
-	st, state, now, hostID := node.Status(), node.State(), id.ExpiryCheckTime(), mesh.CertID(cert)
-	a.Now, a.Recoveries = now.UnixMilli(), topology.RecoveryCountInLogIndex(st.LogEnd)
-	if gone, ok := state.AssignmentsOfRemovedHost(hostID); ok {
+	st, current, now, hostID := node.Status(), node.State(), id.ExpiryCheckTime(), mesh.CertID(cert)
+	a.Now, a.Recoveries = now.UnixMilli(), state.RecoveryCountInLogIndex(st.LogEnd)
+	if gone, ok := current.AssignmentsOfRemovedHost(hostID); ok {
 		gone.Term = st.Term
 		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Gone: &gone, Refused: refusedRemoved}
 	}
@@ -123,9 +123,9 @@ func (i *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Refused: refusedRemoved}
 	}
 
-	h, named := state.Host(cert.Subject.CommonName)
+	h, named := current.Host(cert.Subject.CommonName)
 	enrolled := named && h.ID == hostID
-	a.Gossip = gossipKeysFor(enrolled, leads, state, id.GossipKeys(), i.assignments.Current())
+	a.Gossip = gossipKeysFor(enrolled, leads, current, id.GossipKeys(), i.assignments.Current())
 	switch {
 	case !mesh.HasRecentLeaderContact(st):
 		return a
@@ -150,10 +150,10 @@ const refusedRemoved = "this host was removed from the mesh"
 // the Raft state. After a restart without a leader, that state can be older than this server's local keys. The local keys
 // are then handed out, provided that the stored assignments are as recent and list every removed host. The caller checks
 // that list, so a host removed before a key rotation never gets the new key.
-func gossipKeysFor(enrolled, isLeader bool, state *topology.State, localKeys trust.GossipKeys, assigned topology.HostAssignments) *trust.GossipKeys {
-	t := state.Trust()
+func gossipKeysFor(enrolled, isLeader bool, st *state.State, localKeys trust.GossipKeys, assigned state.HostAssignments) *trust.GossipKeys {
+	t := st.Trust()
 	switch {
-	case !isLeader && localKeys.Step > t.Rotation.Step && localKeys.Step <= assigned.GossipStep && len(assigned.Revoked) < topology.MaxRevoked:
+	case !isLeader && localKeys.Step > t.Rotation.Step && localKeys.Step <= assigned.GossipStep && len(assigned.Revoked) < state.MaxRevoked:
 		return &localKeys
 	case enrolled:
 		return &trust.GossipKeys{Step: t.Rotation.Step, Primary: t.GossipKey, Other: t.Rotation.Other}
@@ -185,10 +185,10 @@ func (i *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
 }
 
 // CertificateLifetime returns the lifetime to give a host certificate, normally the configured one. While the mesh level is
-// below topology.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
+// below state.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
 // cannot renew certificates.
-func CertificateLifetime(state *topology.State, configured time.Duration) time.Duration {
-	if state.FeatureLevel() < topology.AccessLevel {
+func CertificateLifetime(st *state.State, configured time.Duration) time.Duration {
+	if st.FeatureLevel() < state.AccessLevel {
 		return trust.LongLife
 	}
 	return configured

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -23,21 +23,21 @@ func (r reports) Of(host string, _ time.Time) mesh.LastReport {
 }
 
 // installing returns a mesh of the hosts a, b and c in the first phase of a rotation.
-func installing(t *testing.T) *topology.State {
-	state := topology.New()
-	for i, c := range []topology.Command{
-		{Found: &topology.InitializeMesh{MeshID: "m", Name: "main", GossipKey: []byte("first")}},
-		{EnrolHost: &topology.EnrolHost{Name: "a", ID: "a"}},
-		{EnrolHost: &topology.EnrolHost{Name: "b", ID: "b"}},
-		{EnrolHost: &topology.EnrolHost{Name: "c", ID: "c"}},
-		{RotateGossip: &topology.RotateGossipKey{Key: make([]byte, topology.GossipKeyBytes)}},
+func installing(t *testing.T) *state.State {
+	st := state.New()
+	for i, c := range []state.Command{
+		{Found: &state.InitializeMesh{MeshID: "m", Name: "main", GossipKey: []byte("first")}},
+		{EnrolHost: &state.EnrolHost{Name: "a", ID: "a"}},
+		{EnrolHost: &state.EnrolHost{Name: "b", ID: "b"}},
+		{EnrolHost: &state.EnrolHost{Name: "c", ID: "c"}},
+		{RotateGossip: &state.RotateGossipKey{Key: make([]byte, state.GossipKeyBytes)}},
 	} {
-		var res topology.Result
-		if state, res = state.Apply(uint64(i+1), c); res.Err != nil {
+		var res state.Result
+		if st, res = st.Apply(uint64(i+1), c); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
-	return state
+	return st
 }
 
 func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
@@ -72,20 +72,20 @@ func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
 }
 
 func TestGossipKeysAreHandedOutOnlyIfHostRemovalsAreKnown(t *testing.T) {
-	state, own := installing(t), trust.GossipKeys{Step: 4}
+	st, own := installing(t), trust.GossipKeys{Step: 4}
 	for _, c := range []struct {
 		name            string
 		enrolled, leads bool
-		held            topology.HostAssignments
+		held            state.HostAssignments
 		step            uint64 // 0: no keys
 	}{
-		{"the assignments are as new as the own keys", false, false, topology.HostAssignments{GossipStep: 4}, 4},
-		{"the assignments are older", false, false, topology.HostAssignments{GossipStep: 3}, 0},
-		{"only the state knows the host", true, false, topology.HostAssignments{GossipStep: 3}, 1},
-		{"removals were forgotten", false, false, topology.HostAssignments{GossipStep: 4, Revoked: make([]string, topology.MaxRevoked)}, 0},
-		{"the log of the leader is from a backup", true, true, topology.HostAssignments{GossipStep: 4}, 1},
+		{"the assignments are as new as the own keys", false, false, state.HostAssignments{GossipStep: 4}, 4},
+		{"the assignments are older", false, false, state.HostAssignments{GossipStep: 3}, 0},
+		{"only the state knows the host", true, false, state.HostAssignments{GossipStep: 3}, 1},
+		{"removals were forgotten", false, false, state.HostAssignments{GossipStep: 4, Revoked: make([]string, state.MaxRevoked)}, 0},
+		{"the log of the leader is from a backup", true, true, state.HostAssignments{GossipStep: 4}, 1},
 	} {
-		if got := gossipKeysFor(c.enrolled, c.leads, state, own, c.held); (got == nil) != (c.step == 0) || got != nil && got.Step != c.step {
+		if got := gossipKeysFor(c.enrolled, c.leads, st, own, c.held); (got == nil) != (c.step == 0) || got != nil && got.Step != c.step {
 			t.Errorf("%s: got %v, want step %d", c.name, got, c.step)
 		}
 	}

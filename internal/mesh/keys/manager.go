@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -57,9 +57,9 @@ type Config struct {
 	Life  time.Duration // validity period of the certificates that this host signs
 	Now   time.Time     // this host's wall-clock time; used for certificates until a voter sends its own
 
-	Leading  func() bool                          // whether this host leads and has applied all earlier entries
-	Farewell func(topology.HostAssignments) error // called with this host's final assignments when the mesh has removed it
-	Changed  func()                               // called when Report would return something new
+	Leading  func() bool                       // whether this host leads and has applied all earlier entries
+	Farewell func(state.HostAssignments) error // called with this host's final assignments when the mesh has removed it
+	Changed  func()                            // called when Report would return something new
 	Emit     func(eventlog.Draft)
 	Logger   *slog.Logger
 }
@@ -286,7 +286,7 @@ func (mgr *Manager) installGossipKeys(keys trust.GossipKeys, fromLeader bool) {
 	}
 	mgr.unsaved = true
 	mgr.saveIdentity()
-	rotation := topology.GossipRotation{Step: keys.Step}
+	rotation := state.GossipRotation{Step: keys.Step}
 	mgr.cfg.Logger.Info("gossip keys changed", "generation", rotation.Generation(), "phase", rotation.Phase())
 	mgr.cfg.Changed()
 }

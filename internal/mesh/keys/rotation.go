@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -20,10 +21,10 @@ type HostReports interface {
 }
 
 // Status returns the keys of each host as the leader sees them, and the reason why a rotation waits.
-func Status(state *topology.State, members []gossip.Member, reports HostReports, now time.Time) api.KeyStatus {
-	rotation, gossiped := state.Trust().Rotation, mesh.ByName(members)
+func Status(meshState *state.State, members []gossip.Member, reports HostReports, now time.Time) api.KeyStatus {
+	rotation, gossiped := meshState.Trust().Rotation, mesh.ByName(members)
 	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
-	for _, h := range state.Hosts() {
+	for _, h := range meshState.Hosts() {
 		m := gossiped[h.Name]
 		last := reports.Of(h.Name, now)
 		r, reported := last.LastKnown()
@@ -33,7 +34,7 @@ func Status(state *topology.State, members []gossip.Member, reports HostReports,
 		one := api.HostKeys{
 			Host:           h.Name,
 			Away:           m.Status != gossip.StatusAlive && (!reported || !current),
-			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < topology.AccessLevel,
+			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < state.AccessLevel,
 			Current:        rotation.Step == 0,
 		}
 		if reported && r.Keys != nil {
@@ -100,14 +101,14 @@ func CheckHostsSupportRotation(st api.KeyStatus) error {
 // AdvanceKeyRotation ends the present phase of a rotation if it is complete. The leader calls it after each
 // decision; without a rotation it does nothing.
 func AdvanceKeyRotation(ctx context.Context, node *consensus.Node, pool *gossip.Pool, reports HostReports) error {
-	state := node.State()
-	rotation := state.Trust().Rotation
-	if rotation.Phase() == topology.GossipSteady || Status(state, pool.Members(), reports, time.Now()).Waiting != "" {
+	st := node.State()
+	rotation := st.Trust().Rotation
+	if rotation.Phase() == topology.GossipSteady || Status(st, pool.Members(), reports, time.Now()).Waiting != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	res, err := node.Apply(ctx, topology.Command{RotateGossip: &topology.RotateGossipKey{After: rotation.Step}})
+	res, err := node.Apply(ctx, state.Command{RotateGossip: &state.RotateGossipKey{After: rotation.Step}})
 	if err == nil && res.Err != nil {
 		return res.Err
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
@@ -64,7 +64,7 @@ type budgetMesh struct {
 	bug    bug
 	rule   []*reflexes.Rule
 	denies bool // leaders refuse some actions
-	state  *topology.State
+	state  *state.State
 	index  uint64
 	now    time.Duration
 	actors []*actor
@@ -78,7 +78,7 @@ func (a *actor) local(now time.Duration) time.Duration {
 	return time.Duration(float64(now-a.born) * a.rate)
 }
 
-func (m *budgetMesh) apply(c topology.Command) topology.Result {
+func (m *budgetMesh) apply(c state.Command) state.Result {
 	m.index++
 	next, res := m.state.Apply(m.index, c)
 	m.state = next
@@ -86,11 +86,11 @@ func (m *budgetMesh) apply(c topology.Command) topology.Result {
 }
 
 func newBudgetMesh(rule []*reflexes.Rule, seed uint64, b bug) *budgetMesh {
-	m := &budgetMesh{rnd: rand.New(rand.NewPCG(seed, 9)), bug: b, rule: rule, state: topology.New(), denies: b == costless}
+	m := &budgetMesh{rnd: rand.New(rand.NewPCG(seed, 9)), bug: b, rule: rule, state: state.New(), denies: b == costless}
 	hosts := []int{3, 5, 20, 45, 60}[m.rnd.IntN(5)]
 	for i := range hosts {
 		name := fmt.Sprintf("h%d", i)
-		m.apply(topology.Command{EnrolHost: &topology.EnrolHost{Name: name, ID: "id-" + name}})
+		m.apply(state.Command{EnrolHost: &state.EnrolHost{Name: name, ID: "id-" + name}})
 		if i < 5 { // the others have no rule: they make the budget larger
 			a := &actor{name: name, rate: 0.9 + 0.2*m.rnd.Float64()}
 			m.actors = append(m.actors, a)
@@ -235,7 +235,7 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActionID) {
 // lend is the leader's charge of the budget.
 func (m *budgetMesh) lend(req api.LoanRequest) (api.LoanResponse, error) {
 	for _, s := range req.Settled {
-		m.apply(topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}})
+		m.apply(state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}})
 	}
 	free := m.book.ExpiredGrants(m.state.ActionBudgetGrants(), m.leader.local(m.now))
 	if m.bug == hasty && m.rnd.IntN(24) == 0 {
@@ -243,11 +243,11 @@ func (m *budgetMesh) lend(req api.LoanRequest) (api.LoanResponse, error) {
 			free = append(free, l.ID)
 		}
 	}
-	lend := topology.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: free}
-	if res := m.apply(topology.Command{Lend: &lend}); res.Err != nil {
+	lend := state.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: state.BudgetTokenLifetime, Returned: free}
+	if res := m.apply(state.Command{Lend: &lend}); res.Err != nil {
 		return api.LoanResponse{Why: res.Err.Error()}, nil
 	}
-	return api.LoanResponse{ID: m.index, Tokens: 1, TimeMS: topology.BudgetTokenLifetime.Milliseconds()}, nil
+	return api.LoanResponse{ID: m.index, Tokens: 1, TimeMS: state.BudgetTokenLifetime.Milliseconds()}, nil
 }
 
 // commit is an action that the leader performs.
@@ -259,7 +259,7 @@ func (m *budgetMesh) commit(a api.ActRequest, _ string) error {
 	if refused {
 		return api.Errorf(api.CodeRejected, "refused")
 	}
-	if res := m.apply(topology.Command{NoteAct: &topology.RecordReflexAction{Host: a.Host, What: a.Op, Loan: a.Loan}}); res.Err != nil {
+	if res := m.apply(state.Command{NoteAct: &state.RecordReflexAction{Host: a.Host, What: a.Op, Loan: a.Loan}}); res.Err != nil {
 		m.broken = res.Err.Error()
 	}
 	return nil
@@ -301,9 +301,9 @@ func (m *budgetMesh) run() string {
 			m.live(a)
 		}
 	}
-	allowed := topology.MaxActionsPerWindow(len(m.state.Hosts()))
+	allowed := state.MaxActionsPerWindow(len(m.state.Hosts()))
 	for i := allowed; i < len(m.acts); i++ {
-		if m.acts[i]-m.acts[i-allowed] < topology.BudgetWindow {
+		if m.acts[i]-m.acts[i-allowed] < state.BudgetWindow {
 			return fmt.Sprintf("%d actions between %s and %s, %d are allowed", allowed+1, m.acts[i-allowed], m.acts[i], allowed)
 		}
 	}

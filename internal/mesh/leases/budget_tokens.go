@@ -3,7 +3,7 @@ package leases
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // BudgetTokenTracker decides when spent rate-limit tokens become available again. The leader grants hosts such tokens for mesh-wide
@@ -22,7 +22,7 @@ func (b *BudgetTokenTracker) BeginTerm() { b.seen = nil }
 
 // ExpiredGrants returns the IDs of the token grants that no longer count against the rate limit, in ascending order. It also starts a
 // timer for each grant that it has not seen before.
-func (b *BudgetTokenTracker) ExpiredGrants(grants []topology.ActionBudgetGrant, now time.Duration) (expiredIDs []uint64) {
+func (b *BudgetTokenTracker) ExpiredGrants(grants []state.ActionBudgetGrant, now time.Duration) (expiredIDs []uint64) {
 	seen := make(map[tokenGrantKey]time.Duration, len(grants))
 	for _, l := range grants {
 		k := tokenGrantKey{l.ID, l.Settled}
@@ -39,14 +39,14 @@ func (b *BudgetTokenTracker) ExpiredGrants(grants []topology.ActionBudgetGrant, 
 	return expiredIDs
 }
 
-// timeUntilTokensReusable returns how long a token grant counts against the rate limit. That is one topology.BudgetWindow after the
+// timeUntilTokensReusable returns how long a token grant counts against the rate limit. That is one state.BudgetWindow after the
 // last moment at which the host could have used a token: when it reported being done, or else when the grant expired. The
 // result allows for a host clock that is 10% slow and a leader clock that is 10% fast.
-func timeUntilTokensReusable(grant topology.ActionBudgetGrant) time.Duration {
+func timeUntilTokensReusable(grant state.ActionBudgetGrant) time.Duration {
 	if grant.Settled > 0 {
-		return addClockDriftMargin(topology.BudgetWindow)
+		return addClockDriftMargin(state.BudgetWindow)
 	}
-	return addClockDriftMargin(topology.BudgetWindow + grant.Time*10/9)
+	return addClockDriftMargin(state.BudgetWindow + grant.Time*10/9)
 }
 
 // addClockDriftMargin lengthens a duration by 10%, so that it has really elapsed even if the local clock runs that much too fast.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // RenewalTracker records when a leader learned of each lease's last renewal. It is not safe for concurrent use.
@@ -31,16 +31,16 @@ func (t *RenewalTracker) BeginTerm() { t.seen = nil }
 
 // ObserveAges returns the time since each lease was last renewed, keyed by app. A renewal that it has not seen before counts as
 // having happened just now.
-func (t *RenewalTracker) ObserveAges(leases []topology.Lease, now time.Duration) map[string]topology.LeaseObs {
+func (t *RenewalTracker) ObserveAges(leases []state.Lease, now time.Duration) map[string]state.LeaseObs {
 	seen := make(map[string]renewal, len(leases))
-	obs := make(map[string]topology.LeaseObs, len(leases))
+	obs := make(map[string]state.LeaseObs, len(leases))
 	for _, l := range leases {
 		r, ok := t.seen[l.App]
 		if !ok || r.token != l.Token || r.index < l.Renewed {
 			r = renewal{l.Token, l.Renewed, now, now}
 		}
 		seen[l.App] = r
-		obs[l.App] = topology.LeaseObs{Token: l.Token, Renewed: r.index, Age: now - r.renewedAt}
+		obs[l.App] = state.LeaseObs{Token: l.Token, Renewed: r.index, Age: now - r.renewedAt}
 	}
 	t.seen = seen
 	return obs
@@ -53,7 +53,7 @@ func (t *RenewalTracker) ObserveAges(leases []topology.Lease, now time.Duration)
 // It returns false if the renewal must go through Raft instead. That is the case for an expired lease and for this leader's
 // first renewal of a lease: a grant to another host might be in flight, and only a Raft entry can invalidate it. A non-zero
 // logEvery also forces an entry at that interval.
-func (t *RenewalTracker) RenewInMemory(l topology.Lease, termStartIndex uint64, logEvery, now time.Duration) bool {
+func (t *RenewalTracker) RenewInMemory(l state.Lease, termStartIndex uint64, logEvery, now time.Duration) bool {
 	r := t.seen[l.App]
 	if r.token != l.Token || r.index <= max(termStartIndex, l.Token) || now-r.renewedAt >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
 		return false
@@ -95,14 +95,14 @@ type RenewalPlan struct {
 	// Paused is set if the host or its agent was paused. The caller must then kill every copy that runs under a lease,
 	// and forget its deadline, before it calls PlanRenewals again. The other fields are unset.
 	Paused bool
-	Ask    []topology.LeaseRef // the leases to renew now
-	Sent   RenewalAttempt      // send time of this renewal; pass it to Holder.Deadline if the leader agrees
-	Next   time.Duration       // longest delay until the next call of PlanRenewals; 0 if none is needed until the leases change
+	Ask    []state.LeaseRef // the leases to renew now
+	Sent   RenewalAttempt   // send time of this renewal; pass it to Holder.Deadline if the leader agrees
+	Next   time.Duration    // longest delay until the next call of PlanRenewals; 0 if none is needed until the leases change
 }
 
 // PlanRenewals decides which of the held leases to renew. Call it whenever the leases change, and after the delay that its last
 // result asks for. Pass a fresh clock reading, and send the renewal request only after the call.
-func (h *Holder) PlanRenewals(now time.Duration, held []topology.HeldLease) RenewalPlan {
+func (h *Holder) PlanRenewals(now time.Duration, held []state.HeldLease) RenewalPlan {
 	if len(held) == 0 { // nothing to renew, and no need to detect a suspended host or agent
 		h.started, h.requests = false, nil
 		return RenewalPlan{}
@@ -120,7 +120,7 @@ func (h *Holder) PlanRenewals(now time.Duration, held []topology.HeldLease) Rene
 	// All leases are renewed together once any of them is new or has used a third of its hold time.
 	out := RenewalPlan{Sent: RenewalAttempt{now, h.pauses}, Next: maxTickInterval}
 	next := make(map[string]renewalRequest, len(held))
-	due := slices.ContainsFunc(held, func(l topology.HeldLease) bool {
+	due := slices.ContainsFunc(held, func(l state.HeldLease) bool {
 		a, ok := h.requests[l.App]
 		return !ok || a.token != l.Token || now-a.sentAt >= l.Hold/3
 	})
@@ -128,7 +128,7 @@ func (h *Holder) PlanRenewals(now time.Duration, held []topology.HeldLease) Rene
 		a := h.requests[l.App]
 		if due {
 			a = renewalRequest{l.Token, now}
-			out.Ask = append(out.Ask, topology.LeaseRef{App: l.App, Token: l.Token})
+			out.Ask = append(out.Ask, state.LeaseRef{App: l.App, Token: l.Token})
 		}
 		next[l.App] = a
 		out.Next = min(out.Next, a.sentAt+l.Hold/3-now)
@@ -142,7 +142,7 @@ func (h *Holder) MakeAllDue() { h.requests = nil }
 
 // RecordFailedRenewal records that a renewal request got no answer, so that it is retried at the next tick. This matters after an agent
 // restart: the first request often fails because no leader is known yet, and the next regular renewal could come too late.
-func (h *Holder) RecordFailedRenewal(attempt RenewalAttempt, refs []topology.LeaseRef) {
+func (h *Holder) RecordFailedRenewal(attempt RenewalAttempt, refs []state.LeaseRef) {
 	for _, ref := range refs {
 		if h.requests[ref.App] == (renewalRequest{ref.Token, attempt.sentAt}) && attempt.pauses == h.pauses {
 			delete(h.requests, ref.App)

@@ -4,17 +4,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 const s = time.Second
 
 func TestLeaseAgeCountsFromTheObservedRenewal(t *testing.T) {
 	var b RenewalTracker
-	lease := topology.Lease{App: "db", Token: 7, Renewed: 7}
+	lease := state.Lease{App: "db", Token: 7, Renewed: 7}
 	look := func(at time.Duration) time.Duration {
 		t.Helper()
-		obs := b.ObserveAges([]topology.Lease{lease}, at)["db"]
+		obs := b.ObserveAges([]state.Lease{lease}, at)["db"]
 		if obs.Token != lease.Token || obs.Renewed != lease.Renewed || obs.Ended {
 			t.Errorf("at %s: %+v of %+v", at, obs, lease)
 		}
@@ -60,7 +60,7 @@ func TestWhichRenewalsAreWrittenToTheRaftLog(t *testing.T) {
 		"for a mirror":         {renewed: 9, inherited: 8, logEvery: 5 * s, after: 5 * s},
 	} {
 		var b RenewalTracker
-		all := []topology.Lease{{App: "db", Token: 7, Renewed: c.renewed, Timers: topology.DefaultTimers()}}
+		all := []state.Lease{{App: "db", Token: 7, Renewed: c.renewed, Timers: state.DefaultTimers()}}
 		b.ObserveAges(all, 100*s)
 		got := b.RenewInMemory(all[0], c.inherited, c.logEvery, 100*s+c.after)
 		if age := b.ObserveAges(all, 100*s+c.after)["db"].Age; got != c.inMemory || (age == 0) != got {
@@ -71,7 +71,7 @@ func TestWhichRenewalsAreWrittenToTheRaftLog(t *testing.T) {
 
 func TestLeaseIsRenewedThreeTimesPerTerm(t *testing.T) {
 	var h Holder
-	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 3 * s}, {App: "mq", Token: 8, Hold: 30 * s}}
+	held := []state.HeldLease{{App: "db", Token: 7, Hold: 3 * s}, {App: "mq", Token: 8, Hold: 30 * s}}
 	asked := map[string][]time.Duration{}
 	for now := 100 * s; now < 130*s; {
 		tick := h.PlanRenewals(now, held)
@@ -94,7 +94,7 @@ func TestLeaseIsRenewedThreeTimesPerTerm(t *testing.T) {
 
 func TestLeaseRenewalSentBeforeAHostPauseIsIgnored(t *testing.T) {
 	var h Holder
-	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
+	held := []state.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
 	before := h.PlanRenewals(500*s, held)
 	if until, ok := h.Deadline(before.Sent, 10*s); !ok || until != 510*s {
 		t.Errorf("deadline %s %v, want that from before sending", until, ok)
@@ -125,7 +125,7 @@ func TestLeaseRenewalSentBeforeAHostPauseIsIgnored(t *testing.T) {
 
 func TestHolderRepeatsUnansweredRenewal(t *testing.T) {
 	var h Holder
-	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
+	held := []state.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
 	first := h.PlanRenewals(100*s, held)
 	if tick := h.PlanRenewals(100*s+first.Next, held); len(tick.Ask) > 0 {
 		t.Errorf("asks again before it has an answer: %+v", tick)

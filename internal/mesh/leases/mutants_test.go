@@ -15,7 +15,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "budget not escrowed", File: "consensus/topology/action_budget.go", Old: "left.tokensInUse()+c.Tokens > total", New: "c.Tokens > total"},
 	{
 		Name: "a permit counts from when it is given", File: "internal/mesh/leases/budget_tokens.go",
-		Old: "addClockDriftMargin(topology.BudgetWindow + grant.Time*10/9)", New: "topology.BudgetWindow",
+		Old: "addClockDriftMargin(state.BudgetWindow + grant.Time*10/9)", New: "state.BudgetWindow",
 	},
 	{Name: "no token is needed", File: "internal/mesh/permit.go", Old: "if grant.Tokens == 0 {", New: "if grant.Tokens < 0 {"},
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -27,10 +28,10 @@ const (
 type sim struct {
 	rnd    *rand.Rand
 	bug    mutant
-	timers topology.Timers
+	timers state.Timers
 
 	now   time.Duration // true time
-	state *topology.State
+	state *state.State
 	index uint64
 	hosts []*host
 	msgs  []message
@@ -61,7 +62,7 @@ type host struct {
 	paused         time.Duration
 	holder         *Holder
 	next           time.Duration // tick, true time
-	slice          topology.HostAssignments
+	slice          state.HostAssignments
 	gave           uint64        // the highest token given back: on disk
 	until          time.Duration // deadline of the assigned lease, boot clock
 	token          uint64        // of until
@@ -96,21 +97,21 @@ type message struct {
 
 // waiting is a renewal that waits for its commit.
 type waiting struct {
-	ref      topology.LeaseRef
+	ref      state.LeaseRef
 	ack      func()
 	inMemory bool // it waits only for the majority
 }
 
-func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
-	s := &sim{rnd: rand.New(rand.NewPCG(seed, 4)), bug: bug, timers: timers, state: topology.New(), owners: map[uint64]*host{}}
-	s.commit(topology.Command{Found: &topology.InitializeMesh{MeshID: "m", Name: "main"}})
+func newSim(seed uint64, bug mutant, timers state.Timers) *sim {
+	s := &sim{rnd: rand.New(rand.NewPCG(seed, 4)), bug: bug, timers: timers, state: state.New(), owners: map[uint64]*host{}}
+	s.commit(state.Command{Found: &state.InitializeMesh{MeshID: "m", Name: "main"}})
 	for i := range 5 {
 		h := &host{name: fmt.Sprintf("h%d", i+1), offset: time.Duration(s.rnd.IntN(1000)) * time.Second, rate: 0.9 + 0.2*s.rnd.Float64(), holder: &Holder{}}
 		if s.rnd.IntN(2) == 0 { // at the edge
 			h.rate = []float64{0.9, 1.1}[s.rnd.IntN(2)]
 		}
 		s.hosts = append(s.hosts, h)
-		s.commit(topology.Command{EnrolHost: &topology.EnrolHost{Name: h.name, ID: "id-" + h.name}})
+		s.commit(state.Command{EnrolHost: &state.EnrolHost{Name: h.name, ID: "id-" + h.name}})
 	}
 	s.declare("1")
 	s.elected = 500 * time.Millisecond
@@ -119,10 +120,10 @@ func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
 
 func (s *sim) declare(version string) {
 	a := intent.App{Name: "db", Singleton: true, Run: intent.Run{Command: []string{"/bin/db", version}}}.WithDefaults()
-	s.commit(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}})
+	s.commit(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}})
 }
 
-func (s *sim) commit(c topology.Command) *topology.Rejected {
+func (s *sim) commit(c state.Command) *topology.Rejected {
 	s.index++
 	next, res := s.state.Apply(s.index, c)
 	s.state = next
@@ -221,7 +222,7 @@ func (s *sim) elect() {
 		return
 	}
 	if s.rnd.IntN(2) == 0 { // the old leader's last batch commits without an acknowledgement
-		s.commit(topology.Command{RenewLeases: &topology.RenewLeases{Leases: refs(s.batch)}})
+		s.commit(state.Command{RenewLeases: &state.RenewLeases{Leases: refs(s.batch)}})
 	}
 	for { // any that serves
 		if h := s.hosts[s.rnd.IntN(len(s.hosts))]; s.serves(h) {
@@ -241,7 +242,7 @@ func (s *sim) elect() {
 	s.say("%s leads", s.leader.name)
 }
 
-func refs(batch []waiting) (out []topology.LeaseRef) {
+func refs(batch []waiting) (out []state.LeaseRef) {
 	for _, r := range batch {
 		if !r.inMemory {
 			out = append(out, r.ref)
@@ -255,7 +256,7 @@ func (s *sim) renew() {
 	if len(s.batch) == 0 || !s.majority() || !s.serves(s.leader) {
 		return
 	}
-	s.commit(topology.Command{RenewLeases: &topology.RenewLeases{Leases: refs(s.batch)}})
+	s.commit(state.Command{RenewLeases: &state.RenewLeases{Leases: refs(s.batch)}})
 	for _, r := range s.batch {
 		if l, ok := s.state.Lease(r.ref.App); ok && l.Token == r.ref.Token && !l.Over {
 			r.ack()
@@ -284,22 +285,22 @@ func (s *sim) decide() {
 	}
 }
 
-func (s *sim) observe() topology.Observations {
-	obs := topology.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]topology.HostObs{}, Timers: s.timers}
+func (s *sim) observe() state.Observations {
+	obs := state.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]state.HostObs{}, Timers: s.timers}
 	obs.Leases = s.book.ObserveAges(s.state.Leases(), s.clock(s.leader))
 	if o, ok := obs.Leases["db"]; ok && s.bug == noWait && o.Renewed == s.inherited {
 		o.Age = s.timers.Grace
 		obs.Leases["db"] = o
 	}
 	for _, h := range s.hosts {
-		o := topology.HostObs{
+		o := state.HostObs{
 			Alive: s.now-h.seen < 1500*time.Millisecond, Reported: h.report != nil, ReportAge: s.now - h.reported,
-			CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9, Copies: map[topology.CopyKey]topology.CopyObs{},
+			CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9, Copies: map[topology.CopyKey]state.CopyObs{},
 		}
 		if r := h.report; r != nil {
 			o.Boot, o.Slice = r.boot, r.slice
 			if c := r.runs; c != nil {
-				o.Copies[topology.CopyKey{App: "db"}] = topology.CopyObs{
+				o.Copies[topology.CopyKey{App: "db"}] = state.CopyObs{
 					Version: s.version(), Generation: c.generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Minute,
 				}
 			}
@@ -369,29 +370,29 @@ func (s *sim) check() {
 }
 
 // lease returns the host's assigned lease, if it is of this boot and was not given back.
-func (h *host) lease() (topology.HeldLease, bool) {
+func (h *host) lease() (state.HeldLease, bool) {
 	for _, l := range h.slice.Leases {
 		if l.Boot == h.bootID() && l.Token > h.gave {
 			return l, true
 		}
 	}
-	return topology.HeldLease{}, false
+	return state.HeldLease{}, false
 }
 
 // wants is the copy that the host is to run under its lease.
-func (h *host) wants() (topology.Placement, bool) {
+func (h *host) wants() (state.Placement, bool) {
 	for _, a := range h.slice.Assignments {
 		if _, ok := h.lease(); ok && !a.Placement.Stopped {
 			return a.Placement, true
 		}
 	}
-	return topology.Placement{}, false
+	return state.Placement{}, false
 }
 
 // work is one tick of an agent. It renews its lease, reconciles its copy with its assignments,
 // returns an unneeded lease, and reports.
 func (s *sim) work(h *host) {
-	var held []topology.HeldLease
+	var held []state.HeldLease
 	if l, ok := h.lease(); ok {
 		if _, wanted := h.wants(); wanted || h.run != nil || h.starting != nil {
 			held = append(held, l)
@@ -418,7 +419,7 @@ func (s *sim) work(h *host) {
 	}
 }
 
-func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent RenewalAttempt) {
+func (s *sim) askFor(h *host, l state.HeldLease, ref state.LeaseRef, sent RenewalAttempt) {
 	if h.cut {
 		return
 	}
@@ -435,7 +436,7 @@ func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent 
 }
 
 // acked handles an acknowledgement, if it is for the agent's current run.
-func (s *sim) acked(h *host, life *Holder, l topology.HeldLease, sent RenewalAttempt) {
+func (s *sim) acked(h *host, life *Holder, l state.HeldLease, sent RenewalAttempt) {
 	until, ok := h.holder.Deadline(sent, l.Hold)
 	if s.bug == fromReceipt {
 		until = s.clock(h) + l.Hold
@@ -546,14 +547,14 @@ func (s *sim) user(what int, h *host) {
 	switch what {
 	case 12:
 		drain := []topology.Drain{topology.DrainDraining, topology.DrainNone}[s.rnd.IntN(2)]
-		s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: h.name, Drain: drain}})
+		s.commit(state.Command{SetDrain: &state.SetDrain{Host: h.name, Drain: drain}})
 	case 13:
-		s.commit(topology.Command{SetRunning: &topology.SetRunning{App: "db", Stopped: s.rnd.IntN(2) == 0}})
+		s.commit(state.Command{SetRunning: &state.SetRunning{App: "db", Stopped: s.rnd.IntN(2) == 0}})
 	case 14:
-		s.commit(topology.Command{RestartApp: &topology.RestartApp{App: "db"}})
+		s.commit(state.Command{RestartApp: &state.RestartApp{App: "db"}})
 	case 15:
 		if s.rnd.IntN(2) == 0 {
-			s.commit(topology.Command{DeleteApp: &topology.DeleteApp{Name: "db"}})
+			s.commit(state.Command{DeleteApp: &state.DeleteApp{Name: "db"}})
 		}
 		s.declare(fmt.Sprint(s.rnd.IntN(3)))
 	}
@@ -580,9 +581,9 @@ func (s *sim) heal() {
 	for _, h := range s.hosts {
 		h.cut, h.paused = false, 0
 		s.revive(h)
-		s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: h.name, Drain: topology.DrainNone}})
+		s.commit(state.Command{SetDrain: &state.SetDrain{Host: h.name, Drain: topology.DrainNone}})
 	}
-	s.commit(topology.Command{SetRunning: &topology.SetRunning{App: "db"}})
+	s.commit(state.Command{SetRunning: &state.SetRunning{App: "db"}})
 }
 
 func (s *sim) running() *host {

@@ -5,19 +5,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // brief are the timers of tests; tight ones are the least that Check allows.
 var (
-	brief = topology.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
-	tight = topology.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 1553 * time.Millisecond}
+	brief = state.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
+	tight = state.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 1553 * time.Millisecond}
 )
 
 // torment puts one mesh through a random history and then demands that the
 // singleton runs again. It returns what went wrong.
-func torment(seed uint64, bug mutant, timers topology.Timers) *sim {
+func torment(seed uint64, bug mutant, timers state.Timers) *sim {
 	s := newSim(seed, bug, timers)
 	if _, ok := s.pass(10*time.Second, func() bool { return s.running() != nil }); !ok {
 		s.mistake("it is not placed within 10 s")
@@ -97,11 +97,11 @@ func TestSingletonFailsOverWithinTheTimeThatPlanPrints(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
-		timers topology.Timers
+		timers state.Timers
 		leader bool
 	}{
 		{"brief", brief, false}, {"brief, with the leader", brief, true},
-		{"default", topology.DefaultTimers(), false}, {"default, with the leader", topology.DefaultTimers(), true},
+		{"default", state.DefaultTimers(), false}, {"default, with the leader", state.DefaultTimers(), true},
 	} {
 		var worst time.Duration
 		for _, seed := range tiertest.Seeds(t, 100) {
@@ -122,7 +122,7 @@ func TestSingletonFailsOverWithinTheTimeThatPlanPrints(t *testing.T) {
 			lost.cut = true
 			within := c.timers.FailoverTime()
 			if c.leader {
-				within += topology.LeaderWindow
+				within += state.LeaderWindow
 			}
 			took, ok := s.pass(within, func() bool { r := s.running(); return r != nil && r != lost })
 			if !ok || len(s.mistakes) > 0 {

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
@@ -34,7 +34,7 @@ func RequiredTrafficFor(n *names.Network, host string) RequiredTraffic {
 	}
 	for name, p := range n.Hosts {
 		if name != host && p.Addr.Is4() {
-			need.Peers, need.Port, need.Signed = append(need.Peers, p.Addr), n.Port, n.Link == topology.LinkWireGuard
+			need.Peers, need.Port, need.Signed = append(need.Peers, p.Addr), n.Port, n.Link == state.LinkWireGuard
 		}
 	}
 	slices.SortFunc(need.Peers, netip.Addr.Compare)

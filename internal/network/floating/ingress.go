@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -37,7 +37,7 @@ type ingressAddressState struct {
 }
 
 // setAddress takes the ingress address from the host's assignments. The caller holds state.mu.
-func (s *ingressAddressState) setAddress(order *topology.IngressOrder, now time.Duration) {
+func (s *ingressAddressState) setAddress(order *state.IngressOrder, now time.Duration) {
 	var a netip.Prefix
 	if order != nil {
 		a, _ = netip.ParsePrefix(order.Spec.Address) // the declared address is either valid or empty

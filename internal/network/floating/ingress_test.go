@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
@@ -19,7 +20,7 @@ func newIngressHost(t *testing.T, address string) *host {
 	for device, own := range map[string]string{"eth1": "192.0.2.1/24", "eth2": "2001:db8::1/128"} {
 		h.kernel.has[vip.InterfaceAddress{Device: device, Address: netip.MustParsePrefix(own)}] = 0
 	}
-	h.slice.Ingress = &topology.IngressOrder{Spec: intent.Ingress{Address: address}}
+	h.slice.Ingress = &state.IngressOrder{Spec: intent.Ingress{Address: address}}
 	h.SetAssignments(h.slice)
 	h.SetIngressReady(true)
 	h.pass(firstClaimDelay)
@@ -40,7 +41,7 @@ func (h *host) pass(d time.Duration) {
 func (h *host) serve(token uint64) string {
 	h.slice.Leases = nil
 	for _, a := range h.WantedAddresses() {
-		h.slice.Leases = []topology.HeldLease{{App: a, Token: token, Boot: "boot", Hold: 10 * s}}
+		h.slice.Leases = []state.HeldLease{{App: a, Token: token, Boot: "boot", Hold: 10 * s}}
 	}
 	h.SetAssignments(h.slice)
 	h.pass(0)

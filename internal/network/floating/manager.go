@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -78,7 +79,7 @@ type Manager struct {
 
 	ioMu sync.Mutex // held while the kernel and the disk are updated; taken before state.mu
 
-	state   *state
+	state   *claimState
 	network network
 }
 
@@ -93,9 +94,9 @@ func New(cfg Config) (*Manager, error) {
 	k := &Manager{
 		cfg: cfg, log: cfg.Logger, reconcileDue: make(chan struct{}, 1), changed: make(chan struct{}, 1),
 		network: network{kernel: cfg.Kernel, clock: cfg.Clock, log: cfg.Logger},
-		state: &state{
+		state: &claimState{
 			clock: cfg.Clock, write: cfg.Save,
-			leases: map[netip.Addr]topology.HeldLease{}, expiry: map[netip.Addr]time.Duration{}, returnedTokens: map[netip.Addr]uint64{},
+			leases: map[netip.Addr]state.HeldLease{}, expiry: map[netip.Addr]time.Duration{}, returnedTokens: map[netip.Addr]uint64{},
 			pending: map[netip.Addr]map[Owner]*pendingClaim{}, held: map[netip.Addr]*heldAddress{},
 		},
 	}
@@ -118,14 +119,14 @@ func trySignal(c chan struct{}) {
 
 // SetAssignments applies new assignments from the leader: which floating addresses are leased to this host, which address the ingress
 // uses, and whether the host is draining. It does not block.
-func (m *Manager) SetAssignments(assignments topology.HostAssignments) {
+func (m *Manager) SetAssignments(assignments state.HostAssignments) {
 	_, now := m.cfg.Clock()
 	m.state.mu.Lock()
 	defer m.state.mu.Unlock()
 	m.state.ingress.setAddress(assignments.Ingress, now)
-	next := map[netip.Addr]topology.HeldLease{}
+	next := map[netip.Addr]state.HeldLease{}
 	for _, l := range assignments.Leases {
-		if a, err := netip.ParseAddr(l.App); err == nil && topology.IsAddress(l.App) {
+		if a, err := netip.ParseAddr(l.App); err == nil && state.IsAddress(l.App) {
 			next[a] = l
 		}
 	}
@@ -226,7 +227,7 @@ func (m *Manager) WantedAddresses() (list []string) {
 }
 
 // Leases lists the leases that need renewal. It does not block.
-func (m *Manager) Leases() (list []topology.HeldLease) {
+func (m *Manager) Leases() (list []state.HeldLease) {
 	_, now := m.cfg.Clock()
 	m.state.mu.Lock()
 	defer m.state.mu.Unlock()
@@ -242,7 +243,7 @@ func (m *Manager) Leases() (list []topology.HeldLease) {
 
 // ReleaseUnusedLeases lists the leases that this host gives back, so that the leader may grant them to other hosts at once. It first
 // records on disk that the host will never use them again.
-func (m *Manager) ReleaseUnusedLeases() (list []topology.LeaseRef) {
+func (m *Manager) ReleaseUnusedLeases() (list []state.LeaseRef) {
 	boot, now := m.cfg.Clock()
 	if boot == "" {
 		return nil
@@ -261,7 +262,7 @@ func (m *Manager) ReleaseUnusedLeases() (list []topology.LeaseRef) {
 			m.state.returnedTokens[a] = l.Token
 			returned = append(returned, a)
 		}
-		list = append(list, topology.LeaseRef{App: a.String(), Token: l.Token})
+		list = append(list, state.LeaseRef{App: a.String(), Token: l.Token})
 	}
 	m.state.mu.Unlock()
 
@@ -273,13 +274,13 @@ func (m *Manager) ReleaseUnusedLeases() (list []topology.LeaseRef) {
 				delete(m.state.returnedTokens, a) // the promise was not saved, so the lease may be used again
 			}
 			m.state.mu.Unlock()
-			list = slices.DeleteFunc(list, func(r topology.LeaseRef) bool {
+			list = slices.DeleteFunc(list, func(r state.LeaseRef) bool {
 				return slices.ContainsFunc(returned, func(a netip.Addr) bool { return a.String() == r.App })
 			})
 		}
 	}
 
-	slices.SortFunc(list, func(a, b topology.LeaseRef) int { return int(a.Token) - int(b.Token) })
+	slices.SortFunc(list, func(a, b state.LeaseRef) int { return int(a.Token) - int(b.Token) })
 	return list
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -86,7 +87,7 @@ type host struct {
 	full         error // of Save
 	leased, lost int
 	frozen       bool
-	slice        topology.HostAssignments
+	slice        state.HostAssignments
 }
 
 func newHost(t *testing.T) *host {
@@ -127,7 +128,7 @@ func (h *host) begin() {
 func (h *host) grant(token uint64) {
 	h.slice.Leases = nil
 	if token > 0 {
-		h.slice.Leases = []topology.HeldLease{{App: "10.0.0.10", Token: token, Boot: "boot", Hold: 10 * s}}
+		h.slice.Leases = []state.HeldLease{{App: "10.0.0.10", Token: token, Boot: "boot", Hold: 10 * s}}
 	}
 	h.SetAssignments(h.slice)
 }
@@ -347,7 +348,7 @@ func TestHostKeepsItsStaticIPsAndReturnsUnusableAddressLeases(t *testing.T) {
 		if _, _, why := h.LeaseStatus(rule, a.Addr()); !strings.Contains(why, c.why) && c.why != "not allowed" || len(h.WantedAddresses()) > 0 {
 			t.Errorf("%s: %q, wants %v", what, why, h.WantedAddresses())
 		}
-		h.slice.Leases = []topology.HeldLease{{App: a.Addr().String(), Token: 3, Boot: "boot", Hold: 10 * s}}
+		h.slice.Leases = []state.HeldLease{{App: a.Addr().String(), Token: 3, Boot: "boot", Hold: 10 * s}}
 		h.SetAssignments(h.slice)
 		if ended := h.ReleaseUnusedLeases(); len(ended) != 1 {
 			t.Errorf("%s: a lease of no use is kept: %v", what, ended)

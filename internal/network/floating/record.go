@@ -15,7 +15,7 @@ type savedState struct {
 
 // load restores the state that an earlier agent saved. Held addresses are restored only within the same boot, since a reboot
 // clears the interfaces. The list of released leases is always restored, because this host must never use them again.
-func (s *state) load(read func() ([]byte, error), damaged func(error) error) error {
+func (s *claimState) load(read func() ([]byte, error), damaged func(error) error) error {
 	var r savedState
 	data, err := read()
 	if err == nil && len(data) > 0 {
@@ -44,7 +44,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 }
 
 // save writes to disk which addresses this host holds and which leases it has released. The caller holds the Manager's ioMu.
-func (s *state) save() error {
+func (s *claimState) save() error {
 	s.mu.Lock()
 	r := savedState{Ended: map[netip.Addr]uint64{}}
 	for _, h := range s.held {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
@@ -32,14 +33,14 @@ const (
 type sim struct {
 	rnd    *rand.Rand
 	bug    mutant
-	timers topology.Timers
+	timers state.Timers
 	// ingress makes the ingress stand in for the first rule of each host: it answers while the
 	// condition of that rule holds.
 	ingress bool
 
 	now    time.Duration // true time
 	events []event       // by time, latest first
-	state  *topology.State
+	state  *state.State
 	index  uint64
 	hosts  []*simHost
 
@@ -69,20 +70,20 @@ type event struct {
 
 // waiting is a renewal that waits for its commit.
 type waiting struct {
-	ref      topology.LeaseRef
+	ref      state.LeaseRef
 	ack      func()
 	inMemory bool // it waits only for the majority
 }
 
 var owners = []Owner{{Rule: "vip", Target: reflexes.Host()}, {Rule: "vip2", Target: reflexes.Host()}}
 
-func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
-	s := &sim{rnd: rand.New(rand.NewPCG(seed, 7)), bug: bug, timers: timers, ingress: seed%4 >= 2, state: topology.New()}
-	s.commit(topology.Command{Found: &topology.InitializeMesh{MeshID: "m", Name: "main"}})
+func newSim(seed uint64, bug mutant, timers state.Timers) *sim {
+	s := &sim{rnd: rand.New(rand.NewPCG(seed, 7)), bug: bug, timers: timers, ingress: seed%4 >= 2, state: state.New()}
+	s.commit(state.Command{Found: &state.InitializeMesh{MeshID: "m", Name: "main"}})
 	for i := range 4 {
 		h := newSimHost(s, fmt.Sprintf("h%d", i+1))
 		s.hosts = append(s.hosts, h)
-		s.commit(topology.Command{EnrolHost: &topology.EnrolHost{Name: h.name, ID: "id-" + h.name}})
+		s.commit(state.Command{EnrolHost: &state.EnrolHost{Name: h.name, ID: "id-" + h.name}})
 	}
 	s.declare()
 	for _, h := range s.hosts {
@@ -96,13 +97,13 @@ func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
 }
 
 func (s *sim) declare() {
-	var put topology.PutIntents
+	var put state.PutIntents
 	for _, o := range owners {
 		put.Intents.Reflexes = append(put.Intents.Reflexes, intent.Reflex{
 			Name: o.Rule, When: "host.cpu.count > 1", Act: []intent.Action{{Op: "claim", Target: shared.String()}}, Cooldown: intent.Second, Limit: "50/10m",
 		})
 	}
-	s.commit(topology.Command{PutIntents: &put})
+	s.commit(state.Command{PutIntents: &put})
 }
 
 // at schedules f after a delay.
@@ -157,7 +158,7 @@ func (s *sim) mistake(format string, args ...any) {
 
 // commit applies a command, makes hosts fetch their changed assignments, and triggers a
 // decision.
-func (s *sim) commit(c topology.Command) *topology.Rejected {
+func (s *sim) commit(c state.Command) *topology.Rejected {
 	s.index++
 	next, res := s.state.Apply(s.index, c)
 	s.state = next
@@ -170,7 +171,7 @@ func (s *sim) commit(c topology.Command) *topology.Rejected {
 	return res.Err
 }
 
-func (s *sim) lease() (topology.Lease, bool) {
+func (s *sim) lease() (state.Lease, bool) {
 	l, ok := s.state.Lease(shared.Addr().String())
 	return l, ok && !l.Over
 }
@@ -221,7 +222,7 @@ func (s *sim) elect() {
 		return
 	}
 	if s.rnd.IntN(2) == 0 { // the old leader's last batch commits without an acknowledgement
-		s.commit(topology.Command{RenewLeases: &topology.RenewLeases{Leases: refs(s.batch)}})
+		s.commit(state.Command{RenewLeases: &state.RenewLeases{Leases: refs(s.batch)}})
 	}
 	for s.leader = nil; s.leader == nil; { // any that serves
 		if h := s.hosts[s.rnd.IntN(len(s.hosts))]; h.serves() {
@@ -240,7 +241,7 @@ func (s *sim) elect() {
 	s.say("%s leads", s.leader.name)
 }
 
-func refs(batch []waiting) (out []topology.LeaseRef) {
+func refs(batch []waiting) (out []state.LeaseRef) {
 	for _, r := range batch {
 		if !r.inMemory {
 			out = append(out, r.ref)
@@ -258,7 +259,7 @@ func (s *sim) renew() {
 	}
 	batch := s.batch
 	s.batch = nil
-	s.commit(topology.Command{RenewLeases: &topology.RenewLeases{Leases: refs(batch)}})
+	s.commit(state.Command{RenewLeases: &state.RenewLeases{Leases: refs(batch)}})
 	s.book.ObserveAges(s.state.Leases(), s.leader.clock())
 	for _, r := range batch {
 		if l, ok := s.lease(); ok && l.Token == r.ref.Token {
@@ -301,8 +302,8 @@ func (s *sim) decide() {
 	}
 }
 
-func (s *sim) observe() topology.Observations {
-	obs := topology.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]topology.HostObs{}, Timers: s.timers}
+func (s *sim) observe() state.Observations {
+	obs := state.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]state.HostObs{}, Timers: s.timers}
 	obs.Freeze.All, obs.GateShut = s.leader.frozen, s.gateShut
 	obs.Leases = s.book.ObserveAges(s.state.Leases(), s.leader.clock())
 	l, ok := s.lease()
@@ -311,13 +312,13 @@ func (s *sim) observe() topology.Observations {
 		obs.Leases[l.App] = o
 	}
 	for _, h := range s.hosts {
-		o := topology.HostObs{
+		o := state.HostObs{
 			Alive: s.now-h.seen < 2500*time.Millisecond, Reported: h.report != nil, ReportAge: s.now - h.reported,
 			CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9,
 		}
 		if r := h.report; r != nil {
 			o.Boot, o.Slice, o.Wants = r.boot, r.slice, r.wants
-			if ok && l.Host == h.name && slices.Contains(r.ended, topology.LeaseRef{App: l.App, Token: l.Token}) {
+			if ok && l.Host == h.name && slices.Contains(r.ended, state.LeaseRef{App: l.App, Token: l.Token}) {
 				e := obs.Leases[l.App]
 				e.Ended = true
 				obs.Leases[l.App] = e

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating/vip"
@@ -23,7 +23,7 @@ type simHost struct {
 	cut, dead    bool          // the network; the agent
 	paused       time.Duration // the agent stands still until then, true time
 	disk         []byte
-	slice        topology.HostAssignments // on disk
+	slice        state.HostAssignments // on disk
 	fetching     uint64
 	frozen       bool // on disk
 	epoch        int
@@ -65,7 +65,7 @@ type simRule struct {
 type simReport struct {
 	boot  string
 	slice uint64
-	ended []topology.LeaseRef
+	ended []state.LeaseRef
 	wants []string
 	life  int // run of the agent
 	seq   int // within that run
@@ -399,14 +399,14 @@ func (h *simHost) tick() {
 		return
 	}
 	for _, ref := range t.Ask {
-		h.askFor(held[slices.IndexFunc(held, func(l topology.HeldLease) bool { return l.Token == ref.Token })], ref, t.Sent)
+		h.askFor(held[slices.IndexFunc(held, func(l state.HeldLease) bool { return l.Token == ref.Token })], ref, t.Sent)
 	}
 	if t.Next > 0 {
 		again(t.Next)
 	}
 }
 
-func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent leases.RenewalAttempt) {
+func (h *simHost) askFor(l state.HeldLease, ref state.LeaseRef, sent leases.RenewalAttempt) {
 	life, boot := h.life, h.boot
 	h.toLeader(h, func() {
 		now, ok := h.lease()
@@ -428,7 +428,7 @@ func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent lease
 }
 
 // acked takes the answer to a renewal.
-func (h *simHost) acked(l topology.HeldLease, ref topology.LeaseRef, sent leases.RenewalAttempt) {
+func (h *simHost) acked(l state.HeldLease, ref state.LeaseRef, sent leases.RenewalAttempt) {
 	until, ok := h.holder.Deadline(sent, l.Hold)
 	if h.bug == fromAnswer {
 		until = h.clock() + l.Hold
@@ -551,7 +551,7 @@ func (h *simHost) fetch() {
 	}
 	slice := h.state.AssignmentsOf(h.name)
 	if h.ingress {
-		slice.Ingress = &topology.IngressOrder{Spec: intent.Ingress{Address: shared.String()}}
+		slice.Ingress = &state.IngressOrder{Spec: intent.Ingress{Address: shared.String()}}
 	}
 	if slice.Index <= h.fetching {
 		return

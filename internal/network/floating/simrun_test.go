@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
@@ -14,8 +15,8 @@ import (
 // brief are the timers of tests, with lifetimes that the kernel's whole seconds leave
 // room for; tight ones are the least that Check allows.
 var (
-	brief = topology.Timers{Hold: 6 * s, Kill: 500 * time.Millisecond, Grace: 9 * s}
-	tight = topology.Timers{Hold: 6 * s, Kill: 500 * time.Millisecond, Grace: 7884 * time.Millisecond}
+	brief = state.Timers{Hold: 6 * s, Kill: 500 * time.Millisecond, Grace: 9 * s}
+	tight = state.Timers{Hold: 6 * s, Kill: 500 * time.Millisecond, Grace: 7884 * time.Millisecond}
 )
 
 // trouble is one random event.
@@ -114,11 +115,11 @@ func (s *sim) user(what int, h *simHost) {
 	case 18, 19:
 		if s.majority() {
 			drain := []topology.Drain{topology.DrainDraining, topology.DrainNone}[s.rnd.IntN(2)]
-			s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: h.name, Drain: drain}})
+			s.commit(state.Command{SetDrain: &state.SetDrain{Host: h.name, Drain: drain}})
 		}
 	case 20:
 		if s.majority() {
-			s.commit(topology.Command{DeleteReflex: &topology.DeleteReflex{Name: owners[s.rnd.IntN(2)].Rule}})
+			s.commit(state.Command{DeleteReflex: &state.DeleteReflex{Name: owners[s.rnd.IntN(2)].Rule}})
 		}
 	case 21:
 		h.absent = nil
@@ -145,7 +146,7 @@ func (s *sim) heal() {
 	}
 	s.pass(3*time.Second, func() bool { return s.leads() })
 	for _, h := range s.hosts {
-		s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: h.name, Drain: topology.DrainNone}})
+		s.commit(state.Command{SetDrain: &state.SetDrain{Host: h.name, Drain: topology.DrainNone}})
 	}
 	s.declare()
 	s.freeze(s.leader, false)
@@ -200,7 +201,7 @@ const longestWait = 30 * time.Second
 const promptly = 5 * time.Second
 
 // torment puts a mesh through a random history and then checks the promises.
-func torment(seed uint64, bug mutant, timers topology.Timers) *sim {
+func torment(seed uint64, bug mutant, timers state.Timers) *sim {
 	s := newSim(seed, bug, timers)
 	s.calm = true
 	for _, h := range s.hosts[:1+s.rnd.IntN(4)] {
@@ -250,7 +251,7 @@ func (s *sim) aftermath() {
 		first.awake(first.keeper.Halt)
 	case 0:
 		how, within = "its host is drained", promptly+lingerAtDrain
-		s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: first.name, Drain: topology.DrainDraining}})
+		s.commit(state.Command{SetDrain: &state.SetDrain{Host: first.name, Drain: topology.DrainDraining}})
 	case 1:
 		how = "its matter is over"
 		first.set(0, false)

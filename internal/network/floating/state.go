@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
-// state holds the host's leases, pending claims and addresses. It never touches the
+// claimState holds the host's leases, pending claims and addresses. It never touches the
 // kernel. The Manager locks mu to read or change several fields at once.
-type state struct {
+type claimState struct {
 	clock func() (boot string, up time.Duration)
 	write func([]byte) error // writes the encoded savedState to disk
 
@@ -19,7 +19,7 @@ type state struct {
 	evacuating     bool  // the host is draining, has left or shuts down
 	shuttingDown   bool  // the host shuts down
 	permissionErr  error // why the kernel forbids this agent to add addresses; nil until it does
-	leases         map[netip.Addr]topology.HeldLease
+	leases         map[netip.Addr]state.HeldLease
 	expiry         map[netip.Addr]time.Duration // expiry of the current leases, on the boot clock
 	returnedTokens map[netip.Addr]uint64        // for each address, the highest lease token that was given back
 	pending        map[netip.Addr]map[Owner]*pendingClaim
@@ -55,7 +55,7 @@ type heldAddress struct {
 }
 
 // usableLease returns the lease of an address, and whether this host may use it. The caller holds s.mu.
-func (s *state) usableLease(addr netip.Addr) (topology.HeldLease, bool) {
+func (s *claimState) usableLease(addr netip.Addr) (state.HeldLease, bool) {
 	boot, _ := s.clock()
 	l, ok := s.leases[addr]
 	return l, ok && boot != "" && l.Boot == boot && l.Token > s.returnedTokens[addr]
@@ -63,7 +63,7 @@ func (s *state) usableLease(addr netip.Addr) (topology.HeldLease, bool) {
 
 // isWanted reports whether there is an unexpired request for the address that this host is able to fulfil. The caller holds
 // s.mu.
-func (s *state) isWanted(addr netip.Addr, now time.Duration) bool {
+func (s *claimState) isWanted(addr netip.Addr, now time.Duration) bool {
 	for _, claim := range s.pending[addr] {
 		if claim.checked && claim.blocked == "" && now-claim.lastRequested < pendingTTL && !s.evacuating {
 			return true
@@ -72,14 +72,14 @@ func (s *state) isWanted(addr netip.Addr, now time.Duration) bool {
 	return false
 }
 
-func (s *state) holdsAddress(a netip.Addr) bool {
+func (s *claimState) holdsAddress(a netip.Addr) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.held[a] != nil
 }
 
 // allHeld returns the held addresses, sorted.
-func (s *state) allHeld() (list []*heldAddress) {
+func (s *claimState) allHeld() (list []*heldAddress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, h := range s.held {

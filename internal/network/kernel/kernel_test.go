@@ -22,6 +22,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -154,7 +155,7 @@ func (h *host) service(slot int, backends ...netip.AddrPort) names.Service {
 	for _, b := range backends {
 		p.Backends = append(p.Backends, names.Backend{Addr: b})
 	}
-	return names.Service{App: fmt.Sprintf("%05d", slot), Addr: topology.ServiceAddr(h.prefix, slot), Ports: []names.Port{p}}
+	return names.Service{App: fmt.Sprintf("%05d", slot), Addr: state.ServiceAddr(h.prefix, slot), Ports: []names.Port{p}}
 }
 
 func (h *host) apply(services ...names.Service) (view names.View, replaced bool) {
@@ -168,7 +169,7 @@ func (h *host) apply(services ...names.Service) (view names.View, replaced bool)
 }
 
 func (h *host) dial(network string, slot int) (net.Conn, error) {
-	conn, err := net.DialTimeout(network, netip.AddrPortFrom(topology.ServiceAddr(h.prefix, slot), 80).String(), 20*time.Second)
+	conn, err := net.DialTimeout(network, netip.AddrPortFrom(state.ServiceAddr(h.prefix, slot), 80).String(), 20*time.Second)
 	if err == nil {
 		h.Cleanup(func() { conn.Close() })
 		conn.SetDeadline(time.Now().Add(20 * time.Second))
@@ -348,7 +349,7 @@ func TestAddressRangeThatOverlapsAHostNetworkIsRefused(t *testing.T) {
 		"ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")
 	for prefix, free := range map[string]bool{"198.19.0.0/17": true, "10.6.0.0/24": true, "10.77.0.0/16": false, "10.5.0.0/16": false, "172.20.0.0/16": false} {
 		p := netip.MustParsePrefix(prefix)
-		if err := CheckNoNetworkOverlap(p, topology.ReservedLastAddr(p)); (err == nil) != free {
+		if err := CheckNoNetworkOverlap(p, state.ReservedLastAddr(p)); (err == nil) != free {
 			t.Errorf("%s: %v", prefix, err)
 		}
 	}
@@ -417,7 +418,7 @@ func TestSYNAdvertisesTheMSSOfItsInterface(t *testing.T) {
 		h.sh(fmt.Sprintf(`nft 'add table inet look; add chain inet look last { type filter hook postrouting priority 1000; }
 			add rule inet look last oifname eth0 tcp option maxseg size %d counter'`, map[bool]int{true: 1460, false: 1440}[h.self.Is4()]))
 		waittest.Until(t, "a SYN with the segment size of eth0", func() bool {
-			net.DialTimeout("tcp", netip.AddrPortFrom(topology.ServiceAddr(h.prefix, 1), 80).String(), 10*time.Millisecond)
+			net.DialTimeout("tcp", netip.AddrPortFrom(state.ServiceAddr(h.prefix, 1), 80).String(), 10*time.Millisecond)
 			return !strings.Contains(h.sh("nft list table inet look"), "packets 0 ")
 		})
 	})

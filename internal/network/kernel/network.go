@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
@@ -49,7 +49,7 @@ func layoutOf(view names.View, uplinks []string) networkLayout {
 	}
 	return networkLayout{
 		view.Network.Range, view.Self.Block, view.Network.Port,
-		view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil,
+		view.Network.Link == state.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil,
 	}
 }
 

@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
-var twoHosts = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16"), Link: topology.LinkVXLAN, Port: 7949, Hosts: map[string]names.Peer{
+var twoHosts = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16"), Link: state.LinkVXLAN, Port: 7949, Hosts: map[string]names.Peer{
 	"h1": {Block: netip.MustParsePrefix("10.198.1.0/24"), Addr: netip.MustParseAddr("10.77.0.1")},
 	"h2": {Block: netip.MustParsePrefix("10.198.2.0/24"), Addr: netip.MustParseAddr("10.77.0.2")},
 }}

@@ -16,7 +16,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/network/rtnl"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
@@ -67,7 +67,7 @@ func Apply(c Config) error {
 				Dst: rtnl.IPNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index,
 				Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK,
 			}
-			if c.Network.Link == topology.LinkVXLAN {
+			if c.Network.Link == state.LinkVXLAN {
 				r.Gw, r.Flags, r.Scope = p.Gateway().AsSlice(), unix.RTNH_F_ONLINK, netlink.SCOPE_UNIVERSE
 			}
 			routes = append(routes, r)
@@ -107,9 +107,9 @@ func ensureLink(c Config) (netlink.Link, error) {
 	var want netlink.Link
 	switch {
 	case len(c.Network.Hosts) < 2 || c.Network.Link == "":
-	case c.Network.Link == topology.LinkWireGuard:
+	case c.Network.Link == state.LinkWireGuard:
 		want = &netlink.Wireguard{LinkAttrs: attrs}
-	case c.Network.Link == topology.LinkVXLAN:
+	case c.Network.Link == state.LinkVXLAN:
 		want = newVXLAN(attrs, c)
 	}
 
@@ -133,7 +133,7 @@ func ensureLink(c Config) (netlink.Link, error) {
 	if err := configureLink(dev, attrs.MTU, c); err != nil {
 		return nil, err
 	}
-	if c.Network.Link == topology.LinkVXLAN {
+	if c.Network.Link == state.LinkVXLAN {
 		return dev, setVXLANPeers(dev, c.peers())
 	}
 	return dev, nil
@@ -146,7 +146,7 @@ func configureLink(dev netlink.Link, mtu int, c Config) (err error) {
 	if err == nil { // set every time, because a write to ip_forward resets forwarding on all links
 		err = netns.SetLinkSysctls(netns.MeshLink)
 	}
-	if err == nil && c.Network.Link == topology.LinkWireGuard {
+	if err == nil && c.Network.Link == state.LinkWireGuard {
 		err = setWireGuard(c)
 	}
 	if err == nil && dev.Attrs().Flags&net.FlagUp == 0 {
@@ -171,7 +171,7 @@ func wantedMTU(c Config) int {
 			mtu = min(mtu, uplink.Attrs().MTU-encapOverhead)
 		}
 	}
-	return max(mtu, topology.MinLinkMTU)
+	return max(mtu, state.MinLinkMTU)
 }
 
 // CheckNoNetworkOverlap returns an error if the IP range reserved for copies overlaps a network of this host, or contains any host's

@@ -18,7 +18,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
@@ -102,9 +102,9 @@ func newLAN(t *testing.T, kind string, hosts int) (lan *space, list []*host) {
 
 // eachLink runs a test with VXLAN, and with WireGuard if the kernel has it, as under make qemu.
 func eachLink(t *testing.T, test func(t *testing.T, kind string)) {
-	t.Run(topology.LinkVXLAN, func(t *testing.T) { test(t, topology.LinkVXLAN) })
+	t.Run(state.LinkVXLAN, func(t *testing.T) { test(t, state.LinkVXLAN) })
 	if HasWireGuard() {
-		t.Run(topology.LinkWireGuard, func(t *testing.T) { test(t, topology.LinkWireGuard) })
+		t.Run(state.LinkWireGuard, func(t *testing.T) { test(t, state.LinkWireGuard) })
 	}
 }
 
@@ -239,14 +239,14 @@ func TestOnlyWireGuardHidesThePayload(t *testing.T) {
 			}
 			wire = append(wire, buf[:n]...)
 		}
-		if !bytes.Contains(wire, []byte{7949 >> 8, 7949 & 0xff}) || bytes.Contains(wire, []byte(secret)) != (kind == topology.LinkVXLAN) {
+		if !bytes.Contains(wire, []byte{7949 >> 8, 7949 & 0xff}) || bytes.Contains(wire, []byte(secret)) != (kind == state.LinkVXLAN) {
 			t.Errorf("the LAN has seen %q", wire)
 		}
 	})
 }
 
 func TestSingleHostHasAGatewayAndNoTunnel(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 1)
+	_, hosts := newLAN(t, state.LinkVXLAN, 1)
 	h := hosts[0]
 	h.sh("ip route add default via 192.0.2.9")
 	apply(h)
@@ -262,7 +262,7 @@ func TestSingleHostHasAGatewayAndNoTunnel(t *testing.T) {
 }
 
 func TestMTUFollowsUplinkAndSetting(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
+	_, hosts := newLAN(t, state.LinkVXLAN, 2)
 	h := hosts[0]
 	for _, c := range []struct{ uplink, setting, want int }{{9000, 1420, 1420}, {1400, 1420, 1320}, {1400, 1200, 1200}, {1500, 1420, 1420}} {
 		h.sh(fmt.Sprint("ip link set eth0 mtu ", c.uplink))
@@ -274,7 +274,7 @@ func TestMTUFollowsUplinkAndSetting(t *testing.T) {
 }
 
 func TestTunnelSetupErrorNamesItsCause(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
+	_, hosts := newLAN(t, state.LinkVXLAN, 2)
 	h := hosts[0]
 	var taken *net.UDPConn
 	h.do(func() (err error) { taken, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 7949}); return err })
@@ -283,7 +283,7 @@ func TestTunnelSetupErrorNamesItsCause(t *testing.T) {
 		t.Errorf("with the port taken: %v", err)
 	}
 	h.reaches(h)
-	if h.Network.Link = topology.LinkWireGuard; !HasWireGuard() {
+	if h.Network.Link = state.LinkWireGuard; !HasWireGuard() {
 		if err := h.try(func() error { return Apply(h.Config) }); !errors.Is(err, ErrNoDriver) {
 			t.Errorf("without WireGuard: %v", err)
 		}
@@ -291,7 +291,7 @@ func TestTunnelSetupErrorNamesItsCause(t *testing.T) {
 }
 
 func TestOverlapOfHostNetworksWithTheCopyAddressRangeIsDetected(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
+	_, hosts := newLAN(t, state.LinkVXLAN, 2)
 	h := hosts[0]
 	apply(h)
 	h.sh("ip link add gln2 up type veth peer name other; ip addr add 10.198.1.1 peer 10.198.1.2 dev gln2; ip route add 10.0.0.0/8 via 192.0.2.9")
@@ -333,7 +333,7 @@ func TestProbeMeasuresThePathMTU(t *testing.T) {
 		}
 		expect(ProbeResult{Port: true, Largest: 1420})
 		lan.sh("ip link set h1 mtu 1405") // the port drops larger packets silently
-		expect(ProbeResult{Port: true, Largest: map[string]int{topology.LinkVXLAN: 1350, topology.LinkWireGuard: 1340}[kind]})
+		expect(ProbeResult{Port: true, Largest: map[string]int{state.LinkVXLAN: 1350, state.LinkWireGuard: 1340}[kind]})
 		lan.sh("ip link set h2 nomaster")
 		expect(ProbeResult{})
 	})

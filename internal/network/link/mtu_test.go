@@ -5,13 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // A host that has learnt the MTU of a path splits the datagrams of a probe. None gets lost.
 func TestMTUProbeCountsFragmentedDatagramsAtFullSize(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
+	_, hosts := newLAN(t, state.LinkVXLAN, 2)
 	from, to := hosts[0], hosts[1]
 	apply(hosts...)
 	from.reaches(to)
@@ -29,7 +29,7 @@ func TestMTUProbeCountsFragmentedDatagramsAtFullSize(t *testing.T) {
 
 // h1 reaches h2 on its LAN, and h3 through a tunnel of its own.
 func TestMTUFitsTheSmallestUplink(t *testing.T) {
-	_, hosts := newLAN(t, topology.LinkVXLAN, 3)
+	_, hosts := newLAN(t, state.LinkVXLAN, 3)
 	h := hosts[0]
 	h.sh("ip link add vpn mtu 1280 up type bridge; ip route add 192.0.2.3 dev vpn")
 	if apply(h); !strings.Contains(h.sh("ip link show gln-mesh"), " mtu 1200 ") {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
@@ -36,7 +36,7 @@ func SendProbePackets(from netip.Addr, peer names.Peer, port int, nonce uint32, 
 	}
 	mtu = dev.Attrs().MTU
 	sizes := []int{minProbeSize, mtu}
-	for size := (mtu - 1) / sizeStep * sizeStep; varySizes && size >= topology.MinLinkMTU; size -= sizeStep {
+	for size := (mtu - 1) / sizeStep * sizeStep; varySizes && size >= state.MinLinkMTU; size -= sizeStep {
 		sizes = append(sizes, size)
 	}
 	return mtu, errors.Join(
@@ -50,7 +50,7 @@ func sendDatagrams(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...in
 		return err
 	}
 	defer conn.Close()
-	payload := binary.BigEndian.AppendUint32(make([]byte, 0, topology.MaxLinkMTU), nonce)
+	payload := binary.BigEndian.AppendUint32(make([]byte, 0, state.MaxLinkMTU), nonce)
 	for range probeRepeats {
 		for _, size := range sizes {
 			if _, err := conn.WriteToUDPAddrPort(payload[:min(size-ipUDPHeaders, cap(payload))], to); err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/network/rtnl"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
@@ -16,7 +16,7 @@ func TestWireGuardUpdateForChangedKeysAndPeers(t *testing.T) {
 	public := func(k Key) wgtypes.Key { return wgtypes.Key(k).PublicKey() }
 	old, next, peer, removed := Key{1: 1}, Key{1: 2}, Key{1: 3}, Key{1: 4}
 	h2 := names.Peer{Block: netip.MustParsePrefix("10.198.1.0/24"), Addr: netip.MustParseAddr("192.0.2.2"), Key: peer.Public()}
-	c := Config{Host: "h1", Key: next, Network: &names.Network{Link: topology.LinkWireGuard, Port: 7949, Hosts: map[string]names.Peer{
+	c := Config{Host: "h1", Key: next, Network: &names.Network{Link: state.LinkWireGuard, Port: 7949, Hosts: map[string]names.Peer{
 		"h1": {Key: old.Public()}, "h2": h2, "without a key": {Addr: netip.MustParseAddr("192.0.2.3")},
 	}}}
 	dev := &wgtypes.Device{PublicKey: public(old), ListenPort: 7949, Peers: []wgtypes.Peer{

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
@@ -114,7 +114,7 @@ func (i AppNameIndex) findPeer(app, name string) (netip.Addr, bool) {
 	if _, bare, ok := strings.Cut(name, "."+labelCopies+"."); ok {
 		b, _ := i.resolveShortName(app, bare)
 		for n, addr := range i.apps[b.app].peers {
-			if topology.PeerName(n, bare) == name {
+			if state.PeerName(n, bare) == name {
 				return addr, true
 			}
 		}
@@ -134,7 +134,7 @@ func (i AppNameIndex) HostsFileEntries(app string, isOneOffCommand bool) map[str
 	add := func(name, of string, addr netip.Addr) {
 		addrs[name] = addr
 		for n, peer := range i.apps[of].peers {
-			addrs[topology.PeerName(n, name)] = peer
+			addrs[state.PeerName(n, name)] = peer
 		}
 	}
 	for _, id := range asker.JoinedNetworks() {

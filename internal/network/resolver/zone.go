@@ -10,7 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
@@ -33,8 +33,8 @@ type Zone struct {
 
 // nameOf returns the name of a service address, without the final dot.
 func (z Zone) nameOf(s names.Service) string {
-	if key, ok := topology.ParsePeerService(s.App); ok {
-		return topology.PeerName(key.N, key.App+"."+z.Name)
+	if key, ok := state.ParsePeerService(s.App); ok {
+		return state.PeerName(key.N, key.App+"."+z.Name)
 	}
 	return s.App + "." + z.Name
 }
@@ -191,8 +191,8 @@ func (z Zone) isCopyAddr(addr netip.Addr) bool {
 
 // targetName returns the DNS name of a backend, for SRV and PTR records.
 func (z Zone) targetName(service string, b names.Backend) string {
-	if key, _ := topology.ParsePeerService(service); z.isCopyAddr(b.Addr.Addr()) {
-		return topology.PeerName(b.N, key.App+"."+z.Name+".")
+	if key, _ := state.ParsePeerService(service); z.isCopyAddr(b.Addr.Addr()) {
+		return state.PeerName(b.N, key.App+"."+z.Name+".")
 	}
 	return b.Host + "." + labelHost + "." + z.Name + "."
 }

@@ -3,6 +3,7 @@ package statetest
 import (
 	"fmt"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -12,17 +13,17 @@ type Listener struct {
 	copies  map[topology.CopyKey]string // host of each
 	intents map[string]bool
 	hosts   map[string]bool
-	Facts   map[topology.Ref]topology.OutboxEvent
+	Facts   map[state.Ref]state.OutboxEvent
 	flaw    string // a cause that was never published
 }
 
 // Read updates the reconstructed state from facts.
-func (l *Listener) Read(facts []topology.OutboxEvent) {
+func (l *Listener) Read(facts []state.OutboxEvent) {
 	if l.copies == nil {
-		l.copies, l.intents, l.hosts, l.Facts = map[topology.CopyKey]string{}, map[string]bool{}, map[string]bool{}, map[topology.Ref]topology.OutboxEvent{}
+		l.copies, l.intents, l.hosts, l.Facts = map[topology.CopyKey]string{}, map[string]bool{}, map[string]bool{}, map[state.Ref]state.OutboxEvent{}
 	}
 	for _, f := range facts {
-		if _, ok := l.Facts[f.Cause.Fact]; !ok && f.Cause.Fact != (topology.Ref{}) {
+		if _, ok := l.Facts[f.Cause.Fact]; !ok && f.Cause.Fact != (state.Ref{}) {
 			l.flaw = fmt.Sprintf("%+v comes from what was never told", f)
 		}
 		l.Facts[f.Ref] = f
@@ -31,7 +32,7 @@ func (l *Listener) Read(facts []topology.OutboxEvent) {
 			delete(l.intents, f.Intent.Kind+"/"+f.Intent.Name)
 		case f.Intent != nil:
 			l.intents[f.Intent.Kind+"/"+f.Intent.Name] = true
-		case f.Host != nil && f.Host.What == topology.HostJoined:
+		case f.Host != nil && f.Host.What == state.HostJoined:
 			l.hosts[f.Host.Name] = true
 		case f.Removed != nil:
 			delete(l.hosts, f.Removed.Name)
@@ -44,7 +45,7 @@ func (l *Listener) Read(facts []topology.OutboxEvent) {
 }
 
 // Differs describes how the reconstructed state differs from the real one.
-func (l *Listener) Differs(s *topology.State) string {
+func (l *Listener) Differs(s *state.State) string {
 	if l.flaw != "" {
 		return l.flaw
 	}
@@ -52,8 +53,8 @@ func (l *Listener) Differs(s *topology.State) string {
 	if len(l.hosts) != len(s.Hosts()) {
 		return fmt.Sprintf("hosts %v, there are %d", l.hosts, len(s.Hosts()))
 	}
-	n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets()) + len(topology.NotifiesOf(s)) + len(topology.HostBlocksOf(s))
-	if _, declared := s.SetOf(topology.IngressKey); declared {
+	n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets()) + len(state.NotifiesOf(s)) + len(state.HostBlocksOf(s))
+	if _, declared := s.SetOf(state.IngressKey); declared {
 		n++
 	}
 	if len(l.intents) != n {

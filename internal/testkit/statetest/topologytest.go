@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -25,7 +25,7 @@ func NewApp(name string, count int, change ...func(*intent.App)) intent.App {
 }
 
 // SnapshotOf returns the stored form of a state.
-func SnapshotOf(t interface{ Fatalf(string, ...any) }, s *topology.State) []byte {
+func SnapshotOf(t interface{ Fatalf(string, ...any) }, s *state.State) []byte {
 	var b bytes.Buffer
 	if err := s.Write(&b); err != nil {
 		t.Fatalf("write snapshot: %v", err)
@@ -35,7 +35,7 @@ func SnapshotOf(t interface{ Fatalf(string, ...any) }, s *topology.State) []byte
 
 // PortConflict describes a port that c assigns although another copy may still use it on
 // that host. It returns "" if there is none.
-func PortConflict(s *topology.State, obs topology.Observations, c topology.Command) string {
+func PortConflict(s *state.State, obs state.Observations, c state.Command) string {
 	if c.Place == nil {
 		return ""
 	}
@@ -60,8 +60,8 @@ func PortConflict(s *topology.State, obs topology.Observations, c topology.Comma
 }
 
 // PutReflexes returns the command that declares reflexes.
-func PutReflexes(set string, list ...intent.Reflex) topology.Command {
-	return topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Reflexes: list}, Set: set}}
+func PutReflexes(set string, list ...intent.Reflex) state.Command {
+	return state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Reflexes: list}, Set: set}}
 }
 
 // Declaring returns an option for NewApp that sets the app's ports.

@@ -3,6 +3,7 @@ package statetest
 import (
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -10,28 +11,28 @@ import (
 // World is a test fixture that applies commands to a State at rising log indexes.
 type World struct {
 	T     testing.TB
-	State *topology.State
+	State *state.State
 	Index uint64
 	Heard Listener // rebuilds the state from facts, to check that they describe every change
 }
 
 // NewWorld returns a founded mesh without hosts.
 func NewWorld(t testing.TB) *World {
-	w := &World{T: t, State: topology.New()}
-	w.Must(topology.Command{
-		Found: &topology.InitializeMesh{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")},
+	w := &World{T: t, State: state.New()}
+	w.Must(state.Command{
+		Found: &state.InitializeMesh{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")},
 	})
 	return w
 }
 
 // Apply runs a command the way a voter does: through its encoding.
-func (w *World) Apply(c topology.Command) topology.Result {
+func (w *World) Apply(c state.Command) state.Result {
 	w.T.Helper()
-	data, err := topology.EncodeCommand(c)
+	data, err := state.EncodeCommand(c)
 	if err != nil {
 		w.T.Fatalf("encode %+v: %v", c, err)
 	}
-	decoded, err := topology.DecodeCommand(data)
+	decoded, err := state.DecodeCommand(data)
 	if err != nil {
 		w.T.Fatalf("decode %+v: %v", c, err)
 	}
@@ -54,7 +55,7 @@ func (w *World) Apply(c topology.Command) topology.Result {
 }
 
 // Must applies a command that has to be accepted.
-func (w *World) Must(c topology.Command) {
+func (w *World) Must(c state.Command) {
 	w.T.Helper()
 	if r := w.Apply(c); r.Err != nil {
 		w.T.Fatalf("apply %+v: %v", c, r.Err)
@@ -62,7 +63,7 @@ func (w *World) Must(c topology.Command) {
 }
 
 // Refuse applies a command that has to be rejected, and returns the reason.
-func (w *World) Refuse(kind topology.RejectKind, c topology.Command) string {
+func (w *World) Refuse(kind topology.RejectKind, c state.Command) string {
 	w.T.Helper()
 	r := w.Apply(c)
 	if r.Err == nil || r.Err.Kind != kind {
@@ -75,18 +76,18 @@ func (w *World) Refuse(kind topology.RejectKind, c topology.Command) string {
 func (w *World) Enrol(names ...string) {
 	w.T.Helper()
 	for _, name := range names {
-		w.Must(topology.Command{EnrolHost: &topology.EnrolHost{Name: name, ID: "id-" + name}})
+		w.Must(state.Command{EnrolHost: &state.EnrolHost{Name: name, ID: "id-" + name}})
 	}
 }
 
 // Put declares apps.
 func (w *World) Put(apps ...intent.App) {
 	w.T.Helper()
-	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: apps}.Normalize()}})
+	w.Must(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: apps}.Normalize()}})
 }
 
 // App returns an app that has to exist.
-func (w *World) App(name string) topology.App {
+func (w *World) App(name string) state.App {
 	w.T.Helper()
 	a, ok := w.State.App(name)
 	if !ok {
@@ -96,20 +97,20 @@ func (w *World) App(name string) topology.App {
 }
 
 // Borrow grants a host tokens of the action budget.
-func (w *World) Borrow(host string, tokens int, returned ...uint64) topology.Result {
-	return w.Apply(topology.Command{
-		Lend: &topology.GrantActionBudget{Host: host, Boot: "b", Tokens: tokens, Time: topology.BudgetTokenLifetime, Returned: returned},
+func (w *World) Borrow(host string, tokens int, returned ...uint64) state.Result {
+	return w.Apply(state.Command{
+		Lend: &state.GrantActionBudget{Host: host, Boot: "b", Tokens: tokens, Time: state.BudgetTokenLifetime, Returned: returned},
 	})
 }
 
 // Evict grants a host a budget token, and spends it on evicting an app from that host.
-func (w *World) Evict(host, app string, n *int) topology.Result {
+func (w *World) Evict(host, app string, n *int) state.Result {
 	w.T.Helper()
 	loan := w.Borrow(host, 1)
 	if loan.Err != nil {
 		w.T.Fatal(loan.Err)
 	}
-	return w.Apply(topology.Command{Evict: &topology.Evict{App: app, N: n, Host: host, Why: "evicted by reflex flee", Loan: loan.Loan}})
+	return w.Apply(state.Command{Evict: &state.Evict{App: app, N: n, Host: host, Why: "evicted by reflex flee", Loan: loan.Loan}})
 }
 
 // FreeBudget frees all tokens of the action budget, as if their windows had passed.
@@ -120,5 +121,5 @@ func (w *World) FreeBudget() {
 		all = append(all, l.ID)
 	}
 	host := w.State.Hosts()[0].Name
-	w.Must(topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: w.Borrow(host, 1, all...).Loan, Host: host}})
+	w.Must(state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: w.Borrow(host, 1, all...).Loan, Host: host}})
 }

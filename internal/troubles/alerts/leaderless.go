@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -33,7 +33,7 @@ type NoLeaderTracker struct {
 }
 
 // Step updates this host's no-leader alert after one check of the leader's status. See Tracker.Step.
-func (t *NoLeaderTracker) Step(now time.Time, alertDelay time.Duration, status LeaderStatus, alerts []topology.Alert) []topology.Alert {
+func (t *NoLeaderTracker) Step(now time.Time, alertDelay time.Duration, status LeaderStatus, alerts []state.Alert) []state.Alert {
 	var seen troubles.Alarms
 	if status.Leaderless != nil && !status.Covered {
 		alarm := troubles.LeaderAlarm(*status.Leaderless)
@@ -46,7 +46,7 @@ func (t *NoLeaderTracker) Step(now time.Time, alertDelay time.Duration, status L
 	}
 	alerts = t.Tracker.Step(now, alertDelay, seen, alerts)
 	if status.Covered || status.Leaderless == nil && t.rank > 0 { // another host is responsible for the message
-		alerts = slices.DeleteFunc(alerts, func(a topology.Alert) bool { return !a.Sent })
+		alerts = slices.DeleteFunc(alerts, func(a state.Alert) bool { return !a.Sent })
 	}
 	return alerts
 }

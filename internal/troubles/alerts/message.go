@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
@@ -31,7 +31,7 @@ const (
 	stateAlive    = "alive"
 )
 
-func stateOf(a topology.Alert) string {
+func stateOf(a state.Alert) string {
 	switch {
 	case a.Until != 0:
 		return stateResolved
@@ -42,10 +42,10 @@ func stateOf(a topology.Alert) string {
 }
 
 // Message returns the webhook message for a mesh's due alerts, in the format that spec names.
-func Message(mesh string, spec intent.Notify, due []topology.Alert) webhook.Message {
+func Message(mesh string, spec intent.Notify, due []state.Alert) webhook.Message {
 	order := []string{stateCritical, stateWarning, stateResolved}
 	due = slices.Clone(due)
-	slices.SortStableFunc(due, func(a, b topology.Alert) int {
+	slices.SortStableFunc(due, func(a, b state.Alert) int {
 		return slices.Index(order, stateOf(a)) - slices.Index(order, stateOf(b))
 	})
 	m := encodeWebhookMessage(mesh, spec, stateOf(due[0]), formatMessageText(mesh, due), due)
@@ -75,18 +75,18 @@ func Heartbeat(mesh string, spec intent.Notify, now time.Time) (m webhook.Messag
 
 // alertText is one alert's part of a message: a headline and its details.
 type alertText struct {
-	alert        topology.Alert
+	alert        state.Alert
 	head, detail string
 }
 
 // alertTexts returns the texts of the due alerts, grouped so that each cause is named once, above the open alerts that it
 // explains.
-func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
+func alertTexts(mesh string, due []state.Alert) (list []alertText) {
 	causes := map[string]bool{}
 	for _, a := range due {
 		causes[a.Cause] = a.Cause != ""
 	}
-	cause := func(a topology.Alert) string {
+	cause := func(a state.Alert) string {
 		if a.Until != 0 || a.Cause == "" && !causes[a.Text] {
 			return a.Key
 		}
@@ -95,10 +95,10 @@ func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 
 	for len(due) > 0 {
 		first := due[0]
-		other := func(a topology.Alert) bool { return cause(a) != cause(first) }
+		other := func(a state.Alert) bool { return cause(a) != cause(first) }
 		group := slices.DeleteFunc(slices.Clone(due), other)
-		due = slices.DeleteFunc(slices.Clone(due), func(a topology.Alert) bool { return !other(a) })
-		slices.SortStableFunc(group, func(a, b topology.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // sort the cause before its effects
+		due = slices.DeleteFunc(slices.Clone(due), func(a state.Alert) bool { return !other(a) })
+		slices.SortStableFunc(group, func(a, b state.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // sort the cause before its effects
 
 		head := strings.ToUpper(stateOf(first)) + " in " + mesh + ": "
 		if first.Until != 0 {
@@ -107,7 +107,7 @@ func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 			head += first.Cause + "\n- "
 		}
 		for i, a := range group {
-			if slices.ContainsFunc(group[:i], func(b topology.Alert) bool { return b.Command != "" && b.Command == a.Command }) {
+			if slices.ContainsFunc(group[:i], func(b state.Alert) bool { return b.Command != "" && b.Command == a.Command }) {
 				a.Advice, a.Command = "", "" // the message has it already
 			}
 			list, head = append(list, alertText{a, head + a.Text + "\n", detailOf(a)}), "- "
@@ -116,7 +116,7 @@ func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 	return list
 }
 
-func detailOf(a topology.Alert) (detail string) {
+func detailOf(a state.Alert) (detail string) {
 	if !a.Sent && a.Why != "" {
 		detail = a.Why + "\n"
 	}
@@ -126,7 +126,7 @@ func detailOf(a topology.Alert) (detail string) {
 	return detail
 }
 
-func formatMessageText(mesh string, due []topology.Alert) string {
+func formatMessageText(mesh string, due []state.Alert) string {
 	text, detailed, list := "", true, alertTexts(mesh, due)
 	for i, e := range list {
 		if detailed = detailed && len(text)+len(e.head)+len(e.detail) <= detailBytes; detailed && e.detail != "" {
@@ -166,7 +166,7 @@ type jsonAlert struct {
 }
 
 // encodeWebhookMessage wraps text in the webhook format of spec, so that no part of it becomes a link, a mention or other markup.
-func encodeWebhookMessage(mesh string, spec intent.Notify, state, text string, due []topology.Alert) webhook.Message {
+func encodeWebhookMessage(mesh string, spec intent.Notify, state, text string, due []state.Alert) webhook.Message {
 	if spec.Body != "" {
 		return fillBodyTemplate(mesh, spec, state, text)
 	}

@@ -8,14 +8,14 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/troublestest"
 )
 
 func TestMessageInEachFormat(t *testing.T) {
-	due := []topology.Alert{
+	due := []state.Alert{
 		{Key: "app/db", Text: "App db is down.", Why: "Old.", Advice: "Old.", Since: 100, Until: 400, Sent: true},
 		{Key: "app/web", Text: "App web is down.", Why: "It said <!channel> & @all ```.", Advice: "Read its output:", Command: "ganglion logs web/0", Since: 200},
 	}
@@ -47,10 +47,10 @@ func TestMessageInEachFormat(t *testing.T) {
 
 func TestMessageIsBounded(t *testing.T) {
 	for _, size := range []int{1, 30, 100, 500} {
-		var due []topology.Alert
-		for i := range topology.MaxAlerts {
+		var due []state.Alert
+		for i := range state.MaxAlerts {
 			long := strings.Repeat("x", size)
-			due = append(due, topology.Alert{Key: fmt.Sprint(i), Text: long, Why: long, Advice: long, Command: long, Until: int64(i % 2)})
+			due = append(due, state.Alert{Key: fmt.Sprint(i), Text: long, Why: long, Advice: long, Command: long, Until: int64(i % 2)})
 		}
 		var body struct{ Content string }
 		err := json.Unmarshal(Message(strings.Repeat("m", 63), intent.Notify{Format: intent.NotifyDiscord}, due).Body, &body)
@@ -66,7 +66,7 @@ func TestAlertsAreFilteredBySeverity(t *testing.T) {
 	troublestest.Each(t, now, func(t *testing.T, in troubles.Input, want troubles.Trouble) {
 		for _, level := range []troubles.Level{troubles.Critical, troubles.Warning} {
 			var tracker Tracker
-			var list []topology.Alert
+			var list []state.Alert
 			for _, at := range []time.Time{now, now.Add(maintenanceAlertDelay)} {
 				list = tracker.Step(at, time.Minute, troubles.Diagnose(in, now).Alarms(level), list)
 			}
@@ -83,7 +83,7 @@ func TestAlertsAreFilteredBySeverity(t *testing.T) {
 
 func TestAlertTextIsEscapedInTheBody(t *testing.T) {
 	const said = `", "to": "@all", "x": "<!here> [a](b) ${notify.mesh} \`
-	due := []topology.Alert{{Text: "App web is down.", Why: said}}
+	due := []state.Alert{{Text: "App web is down.", Why: said}}
 	m := Message("shop", intent.Notify{Body: `{"title": "${notify.state}: ${notify.title}", "text": "${notify.text}"}`}, due)
 	var body map[string]string
 	if err := json.Unmarshal(m.Body, &body); err != nil || len(body) != 2 ||

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -27,7 +27,7 @@ const (
 	firstRetry = 2 * time.Second
 	maxRetry   = time.Minute
 
-	// moreKey names the one alert that stands for all troubles beyond topology.MaxAlerts.
+	// moreKey names the one alert that stands for all troubles beyond state.MaxAlerts.
 	moreKey = "more"
 )
 
@@ -79,7 +79,7 @@ type troubleHistory struct {
 
 // Step returns the updated alerts after one check of the mesh. A trouble raises an alert once it has lasted for alertDelay.
 // The alert is resolved once the trouble has been gone for half that time. The given slice is not modified.
-func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult troubles.Alarms, alerts []topology.Alert) []topology.Alert {
+func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult troubles.Alarms, alerts []state.Alert) []state.Alert {
 	alerts = slices.Clone(alerts)
 	alarms := addSummaryIfTooManyAlerts(checkResult.List, alerts)
 	t.updateTroubleHistories(now, alarms, checkResult, alerts)
@@ -143,7 +143,7 @@ func alarmsToRaise(alarms []troubles.Alarm, dueByKey map[string]bool) []troubles
 
 // updateTroubleHistories advances the timers of each trouble, assuming that its state has not changed since the previous
 // check. It then records what the current check found.
-func (t *Tracker) updateTroubleHistories(now time.Time, activeTroubles []troubles.Alarm, checkResult troubles.Alarms, raisedAlerts []topology.Alert) {
+func (t *Tracker) updateTroubleHistories(now time.Time, activeTroubles []troubles.Alarm, checkResult troubles.Alarms, raisedAlerts []state.Alert) {
 	histories, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
 	for key, history := range t.histories {
 		switch history.last {
@@ -194,26 +194,26 @@ func (tr *troubleHistory) isReportingHostUnavailable(key string, seen troubles.A
 	})
 }
 
-func indexOf(list []topology.Alert, key string) int {
-	return slices.IndexFunc(list, func(a topology.Alert) bool { return a.Key == key })
+func indexOf(list []state.Alert, key string) int {
+	return slices.IndexFunc(list, func(a state.Alert) bool { return a.Key == key })
 }
 
-func isOpen(list []topology.Alert, key string) bool {
+func isOpen(list []state.Alert, key string) bool {
 	i := indexOf(list, key)
 	return i >= 0 && list[i].Until == 0
 }
 
 // freeSlots returns how many more alerts fit into list. One slot is reserved for moreKey.
-func freeSlots(list []topology.Alert) int {
+func freeSlots(list []state.Alert) int {
 	if indexOf(list, moreKey) >= 0 {
-		return topology.MaxAlerts - len(list)
+		return state.MaxAlerts - len(list)
 	}
-	return topology.MaxAlerts - len(list) - 1
+	return state.MaxAlerts - len(list) - 1
 }
 
 // addSummaryIfTooManyAlerts appends a summary entry, saying that there are more troubles, if one alert for each trouble would exceed
-// topology.MaxAlerts.
-func addSummaryIfTooManyAlerts(activeTroubles []troubles.Alarm, raisedAlerts []topology.Alert) []troubles.Alarm {
+// state.MaxAlerts.
+func addSummaryIfTooManyAlerts(activeTroubles []troubles.Alarm, raisedAlerts []state.Alert) []troubles.Alarm {
 	over := -freeSlots(raisedAlerts)
 	for _, alarm := range activeTroubles {
 		if indexOf(raisedAlerts, alarm.Key) < 0 {
@@ -232,13 +232,13 @@ func addSummaryIfTooManyAlerts(activeTroubles []troubles.Alarm, raisedAlerts []t
 // raiseAlert opens an alert for a detected trouble, unless one is already open or the list is full. If the trouble recurs
 // while its resolved alert is still queued, a new alert replaces that one and is sent afresh. The webhook may have received
 // the "resolved" message even though the post appeared to fail.
-func raiseAlert(list []topology.Alert, alarm troubles.Alarm, since time.Time) []topology.Alert {
+func raiseAlert(list []state.Alert, alarm troubles.Alarm, since time.Time) []state.Alert {
 	i := indexOf(list, alarm.Key)
 	if i >= 0 && list[i].Until == 0 || i < 0 && freeSlots(list) <= 0 && alarm.Key != moreKey {
 		return list
 	}
-	text := func(s string) string { return topology.Clip(phrase.Printable(s)) }
-	a := topology.Alert{
+	text := func(s string) string { return state.Clip(phrase.Printable(s)) }
+	a := state.Alert{
 		Key: alarm.Key, Text: text(alarm.Text), Why: text(alarm.Why),
 		Advice: text(alarm.Advice), Command: text(alarm.Command), Since: since.Unix(),
 	}
@@ -251,11 +251,11 @@ func raiseAlert(list []topology.Alert, alarm troubles.Alarm, since time.Time) []
 }
 
 // Due returns the alerts to post now, as one message.
-func (t *Tracker) Due(now time.Time, list []topology.Alert) []topology.Alert {
+func (t *Tracker) Due(now time.Time, list []state.Alert) []state.Alert {
 	if now.Before(t.nextPost) {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(a topology.Alert) bool { return !a.Due() })
+	return slices.DeleteFunc(slices.Clone(list), func(a state.Alert) bool { return !a.Due() })
 }
 
 // ScheduleNextPost schedules the next post: after a short gap if this one was delivered, and otherwise with a backoff.
@@ -270,11 +270,11 @@ func (t *Tracker) ScheduleNextPost(now time.Time, alertDelay time.Duration, deli
 
 // RecordHeartbeatIfDue reports whether a heartbeat is due now: its interval has passed, and list has no open alert. If so, it records the
 // heartbeat as sent.
-func (t *Tracker) RecordHeartbeatIfDue(now time.Time, interval time.Duration, list []topology.Alert) bool {
+func (t *Tracker) RecordHeartbeatIfDue(now time.Time, interval time.Duration, list []state.Alert) bool {
 	if t.retry > 0 { // the last heartbeat failed, so retry sooner
 		interval = min(interval, t.retry)
 	}
-	if now.Sub(t.lastHeartbeat) < interval-interval/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
+	if now.Sub(t.lastHeartbeat) < interval-interval/10 || slices.ContainsFunc(list, func(a state.Alert) bool { return a.Until == 0 }) {
 		return false
 	}
 	t.lastHeartbeat = now
@@ -283,7 +283,7 @@ func (t *Tracker) RecordHeartbeatIfDue(now time.Time, interval time.Duration, li
 
 // MarkDelivered updates the alerts after a successful post to the webhook. It marks the posted alerts as sent, removes those
 // that were posted as resolved, and returns the new list.
-func MarkDelivered(alerts, posted []topology.Alert) (updated []topology.Alert) {
+func MarkDelivered(alerts, posted []state.Alert) (updated []state.Alert) {
 	for _, a := range alerts {
 		taken := slices.Contains(posted, a)
 		if a.Sent = a.Sent || taken; !taken || a.Until == 0 {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -19,7 +19,7 @@ const after = 2 * time.Minute
 type sender struct {
 	Tracker
 	now    time.Time
-	stored []topology.Alert
+	stored []state.Alert
 	down   bool
 	dies   bool // between the next post and the store of its outcome
 	got    []post
@@ -27,7 +27,7 @@ type sender struct {
 
 type post struct {
 	at  time.Time
-	due []topology.Alert
+	due []state.Alert
 }
 
 func newSender() *sender { return &sender{now: time.Unix(1e9, 0)} }
@@ -183,7 +183,7 @@ func TestManyAlertsAreBatchedIntoFewMessages(t *testing.T) {
 	s.run(3*after, down(keys...))
 	s.Tracker = Tracker{}
 	s.run(3*after, down(keys...))
-	if len(s.got) > 2 || len(s.stored) != topology.MaxAlerts || s.heard(moreKey) != "b" {
+	if len(s.got) > 2 || len(s.stored) != state.MaxAlerts || s.heard(moreKey) != "b" {
 		t.Errorf("%d messages, %d alerts, of the rest: %q", len(s.got), len(s.stored), s.heard(moreKey))
 	}
 	s.run(time.Hour, down("999"))
@@ -199,7 +199,7 @@ func TestExactlyOneSurvivorAlertsOnLeaderLoss(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		type survivor struct {
 			NoLeaderTracker
-			own  []topology.Alert
+			own  []state.Alert
 			mute bool
 		}
 		hosts := make([]survivor, 1+rng.IntN(4))

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -34,8 +35,8 @@ func TestEveryFieldOnTheBugReportAllowListExists(t *testing.T) {
 		}
 	}
 	for _, root := range []any{
-		Host{}, gossip.Member{}, consensus.Status{}, copies.CopyReport{}, topology.HostAssignments{}, topology.AppStatus{}, topology.App{}, topology.Host{},
-		topology.Lease{}, topology.Orphan{}, topology.AppTransfer{}, topology.Stage{}, topology.Program{}, topology.Notify{}, topology.HostBlock{},
+		Host{}, gossip.Member{}, consensus.Status{}, copies.CopyReport{}, state.HostAssignments{}, topology.AppStatus{}, state.App{}, state.Host{},
+		state.Lease{}, state.Orphan{}, state.AppTransfer{}, state.Stage{}, state.Program{}, state.Notify{}, state.HostBlock{},
 	} {
 		walk(reflect.TypeOf(root))
 	}

@@ -1,13 +1,14 @@
 package statustext
 
 import (
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Group describes where a group of apps runs or moves to, as in "group php, web: on h1".
 func Group(g *topology.GroupStatus) string {
-	line := (&topology.ColocationGroup{Apps: g.Apps}).String() + ": "
+	line := (&state.ColocationGroup{Apps: g.Apps}).String() + ": "
 	switch {
 	case g.Host == "":
 		line += "has no host yet"

@@ -3,20 +3,21 @@ package statustext
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Progress formats the progress of a transfer as "DONE of TOTAL", with both as data sizes.
 func Progress(done, total int64) string {
-	return topology.DataSize(done) + " of " + topology.DataSize(max(done, total))
+	return state.DataSize(done) + " of " + state.DataSize(max(done, total))
 }
 
 // Mirror describes the mirror of a copy, as in "on h2, 40 seconds ago".
 func Mirror(m topology.MirrorStatus, now time.Time) string {
 	text := "none on another host"
 	if !m.Taken.IsZero() {
-		text = "on " + m.Host + ", " + topology.Ago(now.Sub(m.Taken))
+		text = "on " + m.Host + ", " + state.Ago(now.Sub(m.Taken))
 	}
 	for _, h := range m.Holders {
 		if h.Total > 0 {
@@ -36,7 +37,7 @@ func Backup(b topology.BackupStatus, now time.Time) string {
 		text = "none by " + b.Host + " in " + b.Target + " yet"
 	}
 	if !b.Taken.IsZero() {
-		text = "in " + b.Target + ", " + topology.Ago(now.Sub(b.Taken))
+		text = "in " + b.Target + ", " + state.Ago(now.Sub(b.Taken))
 	}
 
 	if b.Running && b.Total > 0 {
@@ -65,7 +66,7 @@ func troubleSuffix(late bool, why string) string {
 func DescribeProof(p topology.ProofStatus, now time.Time) string {
 	text := "never"
 	if !p.Proved.IsZero() {
-		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + ProofDuration(p)
+		text = state.Ago(now.Sub(p.Proved)) + ", restored in " + ProofDuration(p)
 	}
 	if p.FilesOnly != "" {
 		text += ", only the files"
@@ -74,7 +75,7 @@ func DescribeProof(p topology.ProofStatus, now time.Time) string {
 		text += "; verify.command did not run, because " + textfile.OneLine(p.Skipped)
 	}
 	if p.Why != "" {
-		text += "; failed " + topology.Ago(now.Sub(p.Failed)) + ": " + textfile.OneLine(p.Why)
+		text += "; failed " + state.Ago(now.Sub(p.Failed)) + ": " + textfile.OneLine(p.Why)
 	}
 	if p.RunsOn != "" {
 		text += "; a proof runs on " + p.RunsOn

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -45,7 +46,7 @@ func unreadyNewCopySuffix(st topology.AppStatus) string {
 // Copy describes the state of a copy, with its host and its reason.
 func Copy(cp topology.CopyStatus) string {
 	if cp.Why != "" && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff) {
-		return textfile.OneLine(topology.FormatCopyProblem(cp.ID, cp.Host, cp.Why))
+		return textfile.OneLine(state.FormatCopyProblem(cp.ID, cp.Host, cp.Why))
 	}
 	line := cp.ID
 	if cp.Host != "" {
@@ -113,7 +114,7 @@ func SuccessPhraseForKind(appKind string) string {
 // DescribeDataMove describes the progress of a data transfer.
 func DescribeDataMove(d topology.CopyData) string {
 	m := d.Moving
-	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, topology.DataSize(m.Bytes), topology.DataSize(max(m.Total, m.Bytes)), m.To)
+	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, state.DataSize(m.Bytes), state.DataSize(max(m.Total, m.Bytes)), m.To)
 	if m.Bytes+m.Total == 0 {
 		line = fmt.Sprintf("%s: moves with its data to %s", d.Copy, m.To)
 	}

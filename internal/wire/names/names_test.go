@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -21,20 +22,20 @@ func key(app string, n int) topology.CopyKey { return topology.CopyKey{App: app,
 // mesh is a state with the hosts h1 to h3.
 type mesh struct {
 	t     testing.TB
-	state *topology.State
+	state *state.State
 }
 
 func newMesh(t testing.TB) *mesh {
-	m := &mesh{t, topology.New()}
-	m.apply(topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}})
-	m.apply(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
+	m := &mesh{t, state.New()}
+	m.apply(state.Command{Found: &state.InitializeMesh{MeshID: "id", Name: "main"}})
+	m.apply(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	for _, h := range []string{"h1", "h2", "h3"} {
-		m.apply(topology.Command{EnrolHost: &topology.EnrolHost{Name: h, ID: h}})
+		m.apply(state.Command{EnrolHost: &state.EnrolHost{Name: h, ID: h}})
 	}
 	return m
 }
 
-func (m *mesh) apply(c topology.Command) {
+func (m *mesh) apply(c state.Command) {
 	m.t.Helper()
 	next, res := m.state.Apply(m.state.Revision()+1, c)
 	if res.Err != nil {
@@ -50,13 +51,13 @@ func (m *mesh) declare(name string, change func(*intent.App), hosts ...string) {
 	if change != nil {
 		change(&app)
 	}
-	m.apply(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}})
-	var put []topology.Placement
+	m.apply(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}})
+	var put []state.Placement
 	for n, h := range hosts {
-		put = append(put, topology.Placement{App: name, N: n, Host: h, Version: app.Version()})
+		put = append(put, state.Placement{App: name, N: n, Host: h, Version: app.Version()})
 	}
 	if len(put) > 0 {
-		m.apply(topology.Command{Place: &topology.UpdatePlacements{Put: put}})
+		m.apply(state.Command{Place: &state.UpdatePlacements{Put: put}})
 	}
 }
 
@@ -152,11 +153,11 @@ func TestServiceBackendsExcludeStoppedLeavingAndStandbyCopies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", func(a *intent.App) { a.Update.Strategy = intent.StrategyBlueGreen }, "h1", "h2", "h3")
 	web, _ := m.state.App("web")
-	m.apply(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{
+	m.apply(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{
 		{App: "web", N: 2, Host: "h3", Version: web.Version, Leaving: "drain"},
 		{App: "web", N: 3, Host: "h1", Version: web.Version, Surge: true},
 	}}})
-	m.apply(topology.Command{SetRunning: &topology.SetRunning{App: "web", N: new(1), Stopped: true}})
+	m.apply(state.Command{SetRunning: &state.SetRunning{App: "web", N: new(1), Stopped: true}})
 	reports := m.reports("h1", "h2", "h3")
 	if got := backends(Build(m.state, reports, Table{}).View(observer("h1", reports["h1"])), "web"); got != "[10.0.0.1:20000]" {
 		t.Errorf("without the stopped, the leaving and the standby copy: %s", got)
@@ -168,8 +169,8 @@ func TestADeletedAppKeepsItsAddressWhileAnotherRefersToIt(t *testing.T) {
 	m.declare("db", nil)
 	m.declare("old", nil)
 	m.declare("shop", func(a *intent.App) { a.Ports, a.Run.Env = nil, map[string]string{"DB": "${app.db.http}"} })
-	m.apply(topology.Command{DeleteApp: &topology.DeleteApp{Name: "db"}})
-	m.apply(topology.Command{DeleteApp: &topology.DeleteApp{Name: "old"}})
+	m.apply(state.Command{DeleteApp: &state.DeleteApp{Name: "db"}})
+	m.apply(state.Command{DeleteApp: &state.DeleteApp{Name: "old"}})
 	if apps := Build(m.state, nil, Table{}).Apps; len(apps) != 1 || apps["db"].Slot != 1 {
 		t.Errorf("got %+v", apps)
 	}

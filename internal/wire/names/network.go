@@ -4,7 +4,7 @@ import (
 	"maps"
 	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Network describes the addresses of copies that have a network of their own, and the link that
@@ -53,17 +53,17 @@ func (n *Network) Peer(host string) (Peer, bool) {
 // Linked reports whether enough is known about a host to open a tunnel to it: its address and, for WireGuard, its public
 // key.
 func (n *Network) Linked(p Peer) bool {
-	return p.Addr.IsValid() && (n.Link == topology.LinkVXLAN || n.Link == topology.LinkWireGuard && p.Key != "")
+	return p.Addr.IsValid() && (n.Link == state.LinkVXLAN || n.Link == state.LinkWireGuard && p.Key != "")
 }
 
 // Settings returns the mesh settings from which n was built.
-func (n *Network) Settings() topology.NetworkSettings {
-	return topology.NetworkSettings{Range: n.Range.String(), Link: n.Link, Port: n.Port, MTU: n.MTU}
+func (n *Network) Settings() state.NetworkSettings {
+	return state.NetworkSettings{Range: n.Range.String(), Link: n.Link, Port: n.Port, MTU: n.MTU}
 }
 
 // buildNetwork describes the overlay network between the hosts, or returns nil if no app needs it. If a host has not
 // reported, its address is taken from the previous result.
-func buildNetwork(state *topology.State, reports map[string]Reported, previous *Network) *Network {
+func buildNetwork(state *state.State, reports map[string]Reported, previous *Network) *Network {
 	if !state.NetworkInUse() {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -23,7 +23,7 @@ func TestMembersOfAClusteredAppKeepTheirAddresses(t *testing.T) {
 		}
 	}
 	before := maps.Collect(view().Peers("db"))
-	m.apply(topology.Command{DeleteApp: &topology.DeleteApp{Name: "db"}})
+	m.apply(state.Command{DeleteApp: &state.DeleteApp{Name: "db"}})
 	if left := maps.Collect(view().Peers("db")); len(left) != 0 {
 		t.Errorf("a deleted app has the peers %v", left)
 	}

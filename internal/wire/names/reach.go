@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -57,7 +57,7 @@ func (r Reach) JoinedNetworks() []NetworkID {
 }
 
 // versionsInUse returns an app's current spec, followed by any older specs that some of its copies still run.
-func versionsInUse(state *topology.State, a topology.App) []intent.App {
+func versionsInUse(state *state.State, a state.App) []intent.App {
 	specs, seen := []intent.App{a.Spec}, []string{a.Version}
 	for p := range state.EachPlacementOf(a.Spec.Name) {
 		if !slices.Contains(seen, p.Version) {
@@ -68,7 +68,7 @@ func versionsInUse(state *topology.State, a topology.App) []intent.App {
 }
 
 // buildAppNetworkSettings returns the network access and DNS settings of each app, keyed by app name.
-func buildAppNetworkSettings(state *topology.State, apps []topology.App) map[string]Reach {
+func buildAppNetworkSettings(state *state.State, apps []state.App) map[string]Reach {
 	all := make(map[string]Reach, len(apps))
 	refers, hasGuests := map[string][]string{}, map[string]bool{}
 	for _, a := range apps {

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -27,7 +28,7 @@ type Table struct {
 
 // App is one app's entry in the names table.
 type App struct {
-	Slot   int                    `json:"slot,omitempty"` // index of the app's service address (see topology.Service); 0 if it has none
+	Slot   int                    `json:"slot,omitempty"` // index of the app's service address (see state.Service); 0 if it has none
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // copies that may get requests once they are ready, ordered by number
 	Done   bool                   `json:"done,omitempty"`   // apps need not wait for this one: it is a one-shot job, or a copy exited successfully
@@ -40,7 +41,7 @@ type App struct {
 }
 
 // MonitoredRollout identifies a rollout whose requests the ingress hosts count, to detect a failing version. It is zero unless
-// topology.App.RolloutWatchesErrorRate is true.
+// state.App.RolloutWatchesErrorRate is true.
 type MonitoredRollout struct {
 	Version string `json:"version"`
 	Started uint64 `json:"started"` // the rollout's Started value, which tells repeated attempts apart
@@ -150,7 +151,7 @@ func IndexReadyCopies(addr netip.Addr, ready []Ready) Reported {
 
 // Build returns the table for a state and the last report of each host. A copy on a host without a report keeps its entry
 // from the previous table, so neither an election nor a network partition removes it.
-func Build(state *topology.State, reports map[string]Reported, previous Table) Table {
+func Build(state *state.State, reports map[string]Reported, previous Table) Table {
 	apps := state.Apps()
 	awaited := map[string]bool{}
 	for _, a := range apps {
@@ -193,7 +194,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 	return t
 }
 
-func scrapePaths(a topology.App) (paths map[string]string) {
+func scrapePaths(a state.App) (paths map[string]string) {
 	for name, p := range a.Spec.Ports {
 		if p.Scrape == "" {
 			continue
@@ -206,7 +207,7 @@ func scrapePaths(a topology.App) (paths map[string]string) {
 	return paths
 }
 
-func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, previous Table) Copy {
+func copyEntry(p state.Placement, routed bool, reports map[string]Reported, previous Table) Copy {
 	r, reported := reports[p.Host]
 	if l, ok := r.Ready[p.Key()]; ok {
 		c := Copy{N: p.N, Host: p.Host, Ready: !l.Unready, Listening: l}
@@ -228,14 +229,14 @@ func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, p
 
 // addStillReferencedAddrs keeps the address of a deleted app or copy in the table while another app's spec still mentions
 // it. That app can then still start, although its connections to the address are refused.
-func addStillReferencedAddrs(t Table, state *topology.State, apps []topology.App) {
-	if state.Services().Len() == countServiceAddresses(t) {
+func addStillReferencedAddrs(t Table, st *state.State, apps []state.App) {
+	if st.Services().Len() == countServiceAddresses(t) {
 		return
 	}
 	for _, a := range apps {
 		for _, version := range a.Versions {
 			for _, ref := range version.References() {
-				if service, ok := state.Services().Of(topology.ServiceOf(ref)); ok && t.Apps[service.App].Slot == 0 {
+				if service, ok := st.Services().Of(state.ServiceOf(ref)); ok && t.Apps[service.App].Slot == 0 {
 					t.Apps[service.App] = App{Slot: service.Slot, Ports: service.Ports}
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
@@ -116,12 +117,12 @@ func (t Table) View(local LocalHostState) View {
 		if a.Slot == 0 || !v.Range.IsValid() {
 			continue
 		}
-		if key, ok := topology.ParsePeerService(name); ok {
+		if key, ok := state.ParsePeerService(name); ok {
 			v.Services = append(v.Services, t.peerService(v, local, name, key))
 			continue
 		}
 
-		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot), Asleep: a.Asleep}
+		s := Service{App: name, Addr: state.ServiceAddr(v.Range, a.Slot), Asleep: a.Asleep}
 		running := v.dropUnroutable(local.runningCopies(name, a))
 		ready := servingCopies(a, running)
 		s.Unready = len(ready) > 0 && !ready[0].Ready
@@ -333,7 +334,7 @@ func (v View) searchService(app string) (int, bool) {
 
 // Referred returns the service address and the port that a reference such as app:port names.
 func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
-	service, _ := v.Service(topology.ServiceOf(ref))
+	service, _ := v.Service(state.ServiceOf(ref))
 	_, name := ref.Split()
 	port, ok := service.Port(name)
 	return service.Addr, port, ok

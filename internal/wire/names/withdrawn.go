@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -31,7 +32,7 @@ type outOfRotationCopy struct {
 
 // Next returns the new set of copies that are out of load balancing. It contains the copies that the planner asks for. It
 // also keeps each earlier copy whose replacement is under way, for at most withdrawalTimeout.
-func (r CopiesOutOfRotation) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) CopiesOutOfRotation {
+func (r CopiesOutOfRotation) Next(wanted []topology.CopyKey, state *state.State, obs state.Observations, now time.Time) CopiesOutOfRotation {
 	next := CopiesOutOfRotation{}
 	for _, key := range wanted {
 		p, _ := state.Placement(key)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -33,7 +34,7 @@ func TestBackendReturnsIfItIsNotStoppedAfterDraining(t *testing.T) {
 	m, web, begun := newMesh(t), key("web", 0), time.Unix(0, 0)
 	m.declare("web", nil, "h1")
 	p, _ := m.state.Placement(web)
-	obs := topology.Observations{Hosts: map[string]topology.HostObs{"h1": {Copies: map[topology.CopyKey]topology.CopyObs{web: {Generation: p.Generation}}}}}
+	obs := state.Observations{Hosts: map[string]state.HostObs{"h1": {Copies: map[topology.CopyKey]state.CopyObs{web: {Generation: p.Generation}}}}}
 	w := CopiesOutOfRotation{}.Next([]topology.CopyKey{web}, m.state, obs, begun)
 	m.declare("web", func(a *intent.App) { a.Run.Command = []string{"next"} }, "h1")
 	p, _ = m.state.Placement(web)

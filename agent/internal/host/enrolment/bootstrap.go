@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -14,13 +14,13 @@ import (
 
 // NewMesh creates the CA and gossip key of a new mesh, and the identity of its first host. It also returns the
 // commands that the first Raft server must commit.
-func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []topology.Command, error) {
+func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []state.Command, error) {
 	meshID := mesh.NewID()
 	authority, err := trust.NewAuthority(meshID, name)
 	if err != nil {
 		return nil, nil, err
 	}
-	gossipKey := make([]byte, topology.GossipKeyBytes)
+	gossipKey := make([]byte, state.GossipKeyBytes)
 	rand.Read(gossipKey) //nolint:errcheck // never fails
 
 	key, err := NewHostKeyAndCSR(host)
@@ -44,16 +44,16 @@ func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []
 		return nil, nil, err
 	}
 
-	return id, []topology.Command{
-		{Found: &topology.InitializeMesh{MeshID: meshID, Name: name, CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: gossipKey}},
-		{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}}, // a new mesh has no voter of an earlier release
-		{EnrolHost: &topology.EnrolHost{Name: host, ID: hostID}},
+	return id, []state.Command{
+		{Found: &state.InitializeMesh{MeshID: meshID, Name: name, CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: gossipKey}},
+		{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}}, // a new mesh has no voter of an earlier release
+		{EnrolHost: &state.EnrolHost{Name: host, ID: hostID}},
 	}, nil
 }
 
 // CheckBootstrapCommands checks the founding commands against the identity: a wrong key would be
 // committed permanently.
-func CheckBootstrapCommands(id *trust.Identity, cmds []topology.Command) error {
+func CheckBootstrapCommands(id *trust.Identity, cmds []state.Command) error {
 	if len(cmds) == 0 {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
@@ -94,7 +94,7 @@ func (s *JoinServer) admit(ctx context.Context, conn net.Conn, req trust.JoinReq
 // isOnlyHost reports whether the mesh has no host but this one and the joiner, so that no host relies on this one's address.
 func (s *JoinServer) isOnlyHost(joiner string) bool {
 	node := s.cfg.Raft.Node()
-	return node != nil && !slices.ContainsFunc(node.State().Hosts(), func(h topology.Host) bool { return h.Name != s.cfg.Self.Name && h.Name != joiner })
+	return node != nil && !slices.ContainsFunc(node.State().Hosts(), func(h state.Host) bool { return h.Name != s.cfg.Self.Name && h.Name != joiner })
 }
 
 // ipOf returns the address in IP:PORT; zero if there is none.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -169,7 +170,7 @@ func emptyDir(dir string) error {
 func (m *Manager) forgetMesh(ctx context.Context) {
 	m.cfg.Logger.Warn("this host has left the mesh and removes its identity", "why", describeRevocation(*m.cfg.Assignments.Current().Gone))
 	// if the mesh was recovered without this voter, stop Raft and save its log
-	if err := m.cfg.Mesh.Raft.WipeIfSuperseded(ctx, topology.RecoveryCountInLogIndex(m.cfg.Assignments.Current().Index)); err != nil {
+	if err := m.cfg.Mesh.Raft.WipeIfSuperseded(ctx, state.RecoveryCountInLogIndex(m.cfg.Assignments.Current().Index)); err != nil {
 		m.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}
 	if err := m.cfg.Mesh.Pool.Leave(ctx); err != nil {
@@ -178,7 +179,7 @@ func (m *Manager) forgetMesh(ctx context.Context) {
 	wakeup.Send(m.left)
 }
 
-func describeRevocation(r topology.Revocation) string {
+func describeRevocation(r state.Revocation) string {
 	if r.HostWasDeclaredLost() {
 		return "the mesh was recovered without it (ganglion recover); its copies are stopped, and their data stays in place"
 	}

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"sync/atomic"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -18,7 +19,7 @@ import (
 // Step describes how this host carries out one maintenance step (a reboot or an upgrade), or why it refuses to.
 type Step struct {
 	// Do returns nil once the step is under way. An error fails the whole maintenance.
-	Do func(context.Context, topology.MaintenanceOrder) error
+	Do func(context.Context, state.MaintenanceOrder) error
 	// Refusal says why the host refuses the step. It is empty if the host allows the step.
 	Refusal string
 }
@@ -78,13 +79,13 @@ func (r *Runner) Run(ctx context.Context) error {
 		begun = order.ID
 		if err := r.carryOut(ctx, *order); err != nil && ctx.Err() == nil {
 			r.cfg.Logger.Error("maintenance of this host failed", "step", order.Step, "error", err)
-			r.failed.Store(&maintenanceFailure{order.ID, topology.Clip(err.Error())})
+			r.failed.Store(&maintenanceFailure{order.ID, state.Clip(err.Error())})
 		}
 		wakeup.Send(r.cfg.ReportNow)
 	}
 }
 
-func (r *Runner) carryOut(ctx context.Context, order topology.MaintenanceOrder) error {
+func (r *Runner) carryOut(ctx context.Context, order state.MaintenanceOrder) error {
 	step := r.cfg.Reboot
 	if order.Step == topology.StepUpgrade {
 		step = r.cfg.Upgrade
@@ -97,9 +98,9 @@ func (r *Runner) carryOut(ctx context.Context, order topology.MaintenanceOrder) 
 }
 
 // Report returns the state of maintenance for this host's report to the leader.
-func (r *Runner) Report() *topology.MaintenanceReport {
+func (r *Runner) Report() *state.MaintenanceReport {
 	assigned := r.cfg.Assignments.Current()
-	rep := &topology.MaintenanceReport{
+	rep := &state.MaintenanceReport{
 		Boot: r.cfg.BootID, Version: r.cfg.Upgrader.reportedVersion(assigned.Maintenance),
 		NoReboot: r.cfg.Reboot.Refusal, NoUpgrade: r.cfg.Upgrade.Refusal,
 	}

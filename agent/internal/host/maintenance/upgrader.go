@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/upgrade"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -41,7 +42,7 @@ func NewUpgrader(cfg UpgraderConfig) *Upgrader { return &Upgrader{cfg: cfg} }
 
 // upgradeRecordFor returns the stored progress of the requested upgrade. It returns false if that upgrade has not begun on
 // this host.
-func (u *Upgrader) upgradeRecordFor(order *topology.MaintenanceOrder) (upgrade.Record, bool) {
+func (u *Upgrader) upgradeRecordFor(order *state.MaintenanceOrder) (upgrade.Record, bool) {
 	if order == nil || order.Step != topology.StepUpgrade {
 		return upgrade.Record{}, false
 	}
@@ -51,7 +52,7 @@ func (u *Upgrader) upgradeRecordFor(order *topology.MaintenanceOrder) (upgrade.R
 
 // reportedVersion returns the version that this host reports during a maintenance. The new version counts only once the upgrade
 // guard has accepted the new agent, so that the leader does not proceed while the host may still roll back.
-func (u *Upgrader) reportedVersion(order *topology.MaintenanceOrder) string {
+func (u *Upgrader) reportedVersion(order *state.MaintenanceOrder) string {
 	switch r, ok := u.upgradeRecordFor(order); {
 	case !ok:
 		return u.cfg.Version
@@ -63,7 +64,7 @@ func (u *Upgrader) reportedVersion(order *topology.MaintenanceOrder) string {
 }
 
 // Upgrade begins or resumes the upgrade, and waits for its outcome. The upgrade may end this agent first.
-func (u *Upgrader) Upgrade(ctx context.Context, order topology.MaintenanceOrder) (err error) {
+func (u *Upgrader) Upgrade(ctx context.Context, order state.MaintenanceOrder) (err error) {
 	switch r, ok := u.upgradeRecordFor(&order); {
 	case !ok:
 		err = u.begin(ctx, order)
@@ -83,8 +84,8 @@ func (u *Upgrader) Upgrade(ctx context.Context, order topology.MaintenanceOrder)
 	return err
 }
 
-func (u *Upgrader) begin(ctx context.Context, order topology.MaintenanceOrder) error {
-	p, ok := topology.PackageFor(order.Packages, u.cfg.Format, runtime.GOARCH)
+func (u *Upgrader) begin(ctx context.Context, order state.MaintenanceOrder) error {
+	p, ok := state.PackageFor(order.Packages, u.cfg.Format, runtime.GOARCH)
 	if !ok {
 		return fmt.Errorf("no package is the %s for %s", u.cfg.Format, runtime.GOARCH)
 	}

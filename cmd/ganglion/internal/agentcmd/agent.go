@@ -23,7 +23,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/idle"
 	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
@@ -127,8 +127,8 @@ func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, erro
 // parseTestLease parses GANGLION_TEST_LEASE, with which tests shorten the leases of singleton apps. A value such as
 // "1s,300ms,2s" sets the fields Hold, Kill and Grace. This is deliberately not a user setting: all hosts must agree on it,
 // and short leases expire needlessly on a busy host.
-func parseTestLease(text string) (topology.Timers, error) {
-	var t topology.Timers
+func parseTestLease(text string) (state.Timers, error) {
+	var t state.Timers
 	if text == "" {
 		return t, nil
 	}

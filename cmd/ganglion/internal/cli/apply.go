@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -181,7 +182,7 @@ func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResp
 	if !a.awaitsChoiceOfLink(resp) {
 		return
 	}
-	if m, _ := a.cli.mesh().Mesh(ctx); m.Link != topology.LinkWireGuard { // after an error, the link is unknown
+	if m, _ := a.cli.mesh().Mesh(ctx); m.Link != state.LinkWireGuard { // after an error, the link is unknown
 		printWarnings(a.cli, api.LinkNote(m.Link))
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -200,9 +201,9 @@ func chooseBackupToRestore(c *cli, defaultBackup api.Backup, alternatives api.Ba
 	choices := append([]api.Backup{defaultBackup}, alternatives.Others...)
 	fmt.Fprintf(c.errs, "%s has backups of different data under one name. The last of each:\n", name)
 	for i, b := range choices {
-		line := fmt.Sprintf("  %d  %s, taken %s (%s)", i+1, b.ID, topology.Ago(time.Since(b.Taken)), b.Taken.UTC().Format(time.RFC3339))
+		line := fmt.Sprintf("  %d  %s, taken %s (%s)", i+1, b.ID, state.Ago(time.Since(b.Taken)), b.Taken.UTC().Format(time.RFC3339))
 		if b.OnDisk > 0 {
-			line += ", " + topology.DataSize(b.OnDisk)
+			line += ", " + state.DataSize(b.OnDisk)
 		}
 		switch {
 		case b.Foreign:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -128,9 +129,9 @@ JSON. "last" is the latest run, even if it has changed nothing.`,
 const maxReadsShown = 8
 
 func printProgramStatus(c *cli, st api.LiveStatus, wide bool) {
-	state, _ := summarizeProgramStatus(st)
+	current, _ := summarizeProgramStatus(st)
 	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outIsTerminal, bold, st.Set),
-		c.stateColourer(c.outIsTerminal)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
+		c.stateColourer(c.outIsTerminal)(current), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
 
 	var reads []string
 	for i, r := range st.Reads {
@@ -158,7 +159,7 @@ func printProgramStatus(c *cli, st api.LiveStatus, wide bool) {
 			if d.ApprovedBy != "" {
 				why += " (approved by " + d.ApprovedBy + ")"
 			}
-			t.addRow(strconv.FormatUint(d.Index, 10), d.Time.Local().Format(time.DateTime), topology.KeyOf(change.Kind, change.Name), textfile.OneLine(why))
+			t.addRow(strconv.FormatUint(d.Index, 10), d.Time.Local().Format(time.DateTime), state.KeyOf(change.Kind, change.Name), textfile.OneLine(why))
 		}
 		if d.More > 0 {
 			t.addRow(strconv.FormatUint(d.Index, 10), "", "", fmt.Sprintf("and %d more", d.More))

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -33,7 +34,7 @@ func newMaintenanceCmd(c *cli, cmd *cobra.Command, step topology.MaintenanceStep
 	cmd.Flags().BoolVar(&m.dryRun, "dry-run", false, "show the plan, and change nothing")
 	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the leader has taken it up")
 	cmd.Flags().BoolVar(&m.cancel, "cancel", false, "end the "+string(step)+" that is under way, or dismiss one that failed")
-	durationFlag(cmd, &m.timeout, "timeout", topology.DefaultMaintenanceTimeout, "how long each phase of a host may take")
+	durationFlag(cmd, &m.timeout, "timeout", state.DefaultMaintenanceTimeout, "how long each phase of a host may take")
 	return m
 }
 

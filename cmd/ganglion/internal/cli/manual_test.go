@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
@@ -55,7 +55,7 @@ func TestManualShowsRealOutput(t *testing.T) {
 			t.Chdir(t.TempDir())
 			cfg := virtual.Config{
 				Hosts: 3, Seed: 1, Uncounted: true, Program: standInProgram,
-				Maintain: func(string, topology.MaintenanceOrder) error { return nil },
+				Maintain: func(string, state.MaintenanceOrder) error { return nil },
 			}
 			var followed string
 			virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -249,10 +250,10 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.Rebalance != "off" && m.Rebalance != "" {
 			fmt.Fprintln(c.out, rebalanceLine(m))
 		}
-		if m.ServiceRange != "" && m.ServiceRange != topology.DefaultServiceRange {
+		if m.ServiceRange != "" && m.ServiceRange != state.DefaultServiceRange {
 			fmt.Fprintln(c.out, "Service addresses are in "+m.ServiceRange+" (service_range).")
 		}
-		if m.CopyRange != "" && m.CopyRange != topology.DefaultCopyRange {
+		if m.CopyRange != "" && m.CopyRange != state.DefaultCopyRange {
 			fmt.Fprintln(c.out, "Addresses of copies are in "+m.CopyRange+" (copy_range).")
 		}
 		if m.Link != "" {

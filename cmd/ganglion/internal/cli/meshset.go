@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -21,18 +22,18 @@ func meshSetCommand(c *cli) *cobra.Command {
 rebalance=10/10m   after a host has joined or come back, move healthy copies
                    onto it, to spread them evenly: one at a time, at most 10 in
                    any 10 minutes, each begun on its new host before the old one
-                   stops. on stands for ` + topology.DefaultRebalance().String() + `; off is the default.
+                   stops. on stands for ` + state.DefaultRebalance().String() + `; off is the default.
                    The bounds are 1 to 1000 copies within 1s to 24h.
 
 reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its host
                    is in force on one host first, then on those of its zone, then on
                    all, each after this long without trouble: 1s to 24h.
                    off puts it in force on all at once. on is the
-                   default, ` + topology.RuleRolloutPolicy{}.String() + `.
+                   default, ` + state.RuleRolloutPolicy{}.String() + `.
 
 service_range=NET  the IPv4 network of the apps' service addresses, from /16 to /24.
                    No host may use it otherwise. Stop the apps that refer to
-                   others before you change it. The default is ` + topology.DefaultServiceRange + `.
+                   others before you change it. The default is ` + state.DefaultServiceRange + `.
 
 image_root=off     no copy of an image runs as root, gains privileges by a setuid
                    program, or gets capabilities or devices. on is the default.
@@ -48,7 +49,7 @@ confined_reach=own a confined token adds no reference or after to an app of
 copy_range=NET     the IPv4 network of copies with network = "own", from /10 to /24.
                    Each host gets a /24 of it. No host may use it otherwise. Stop
                    these apps before you change it, unless it only grows at its end.
-                   The default is ` + topology.DefaultCopyRange + `.
+                   The default is ` + state.DefaultCopyRange + `.
 
 link=wireguard     what carries the traffic of these copies between hosts: wireguard,
                    or vxlan, which is not encrypted. If it is not set at the first
@@ -85,10 +86,10 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 		if set.ImageRoot != "" {
 			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
 		}
-		if set.SelfCordon != "" || set.Network() != (topology.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
+		if set.SelfCordon != "" || set.Network() != (state.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
 			fmt.Fprintln(c.out, args[0])
 		}
-		if set.Link == topology.LinkVXLAN {
+		if set.Link == state.LinkVXLAN {
 			printWarnings(c, api.LinkNote(set.Link))
 		}
 		return nil
@@ -100,24 +101,24 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 	key, value, ok := strings.Cut(arg, "=")
 	if !ok {
-		return req, usagef("mesh set %s: want KEY=VALUE, such as rebalance=%s", arg, topology.DefaultRebalance())
+		return req, usagef("mesh set %s: want KEY=VALUE, such as rebalance=%s", arg, state.DefaultRebalance())
 	}
 
 	switch key {
 	case "rebalance":
-		_, err = topology.ParseRebalance(value)
+		_, err = state.ParseRebalance(value)
 		req.Rebalance = value
 	case "reflex_stage":
-		_, err = topology.ParseRuleRolloutPolicy(value)
+		_, err = state.ParseRuleRolloutPolicy(value)
 		req.ReflexStage = value
 	case "service_range":
-		_, err = topology.ParseServiceRange(value)
+		_, err = state.ParseServiceRange(value)
 		req.ServiceRange = value
 	case "image_root":
-		_, err = topology.ParseImageRoot(value)
+		_, err = state.ParseImageRoot(value)
 		req.ImageRoot = value
 	case "self_cordon":
-		_, err = topology.ParseSelfCordon(value)
+		_, err = state.ParseSelfCordon(value)
 		req.SelfCordon = value
 	case "workers":
 		req.Workers = topology.Boundary(value)
@@ -136,7 +137,7 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 			"image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
 
-	if err = cmp.Or(err, req.Network().Check(), topology.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
+	if err = cmp.Or(err, req.Network().Check(), state.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}
 	if err != nil {

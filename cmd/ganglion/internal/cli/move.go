@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
@@ -125,7 +126,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 }
 
 func describeGroup(apps []string) string {
-	return (&topology.ColocationGroup{Apps: apps}).String()
+	return (&state.ColocationGroup{Apps: apps}).String()
 }
 
 // copyDataLine says where the data of a copy is, with a further line for its mirror and its backup.
@@ -135,9 +136,9 @@ func copyDataLine(d topology.CopyData, now time.Time) string {
 	}
 	line := fmt.Sprintf("%s: its data is on %s", d.Copy, d.Host)
 	if d.Bytes > 0 {
-		line += " (" + topology.DataSize(d.Bytes)
+		line += " (" + state.DataSize(d.Bytes)
 		if !d.Written.IsZero() {
-			line += ", written " + topology.Ago(now.Sub(d.Written))
+			line += ", written " + state.Ago(now.Sub(d.Written))
 		}
 		line += ")"
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -147,7 +148,7 @@ func makePlan(
 		}
 	}
 
-	var b topology.Backup
+	var b state.Backup
 	var err error
 	if snapshotFile != "" {
 		if b, err = readSnapshot(c, snapshotFile); err != nil {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -158,7 +159,7 @@ func movesTable(list []topology.Move) *table {
 func capacityTable(list []topology.Capacity, all bool) *table {
 	t := newTable("HOST", "STATE", "COPIES", "FREE CPU", "FREE MEMORY", "FREE PORTS")
 	for _, x := range list {
-		if !all && x.State == topology.CapacityUp && x.Copies == x.Before {
+		if !all && x.State == state.CapacityUp && x.Copies == x.Before {
 			continue
 		}
 		copies := strconv.Itoa(x.Copies)

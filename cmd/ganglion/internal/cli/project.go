@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -118,7 +119,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 		return err
 	}
 
-	keys := topology.KeysOf(in)
+	keys := state.KeysOf(in)
 	if !yes {
 		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
 		printKeptData(c.errs, findAppData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
@@ -137,7 +138,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 
 	var removed []string
 	for _, ch := range change.Response.Changes {
-		removed = append(removed, topology.KeyOf(ch.Kind, ch.Name))
+		removed = append(removed, state.KeyOf(ch.Kind, ch.Name))
 	}
 	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
 }

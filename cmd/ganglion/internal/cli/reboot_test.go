@@ -6,12 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
 func TestRebootCommand(t *testing.T) {
-	refuse := func(string, topology.MaintenanceOrder) error { return errors.New("systemd said no") }
+	refuse := func(string, state.MaintenanceOrder) error { return errors.New("systemd said no") }
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1, Maintain: refuse}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		m.Apply(virtual.App("web", 2))

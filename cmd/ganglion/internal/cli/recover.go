@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -152,7 +153,7 @@ func recoverySourceText(r api.RecoverResponse, now time.Time) string {
 			source += ", which has failed its proof"
 		}
 	}
-	return fmt.Sprintf("%s, taken %s (%s)", source, topology.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%s, taken %s (%s)", source, state.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
 }
 
 const restoreLong = `Replaces the data of a copy with its newest backup. The copy runs on while restic

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -153,7 +153,7 @@ func (r *rebuildMeshCmd) readPassword(ctx context.Context, c *cli) (string, erro
 
 func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 	when := func(t time.Time) string {
-		return fmt.Sprintf("taken %s (%s)", topology.Ago(now.Sub(t)), t.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("taken %s (%s)", state.Ago(now.Sub(t)), t.UTC().Format(time.RFC3339))
 	}
 	if plan.Resumes {
 		fmt.Fprintf(c.out, "Mesh %s has its declarations, and they stay. Copies that wait for their data: %d\n", plan.Mesh, len(plan.Copies))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -59,7 +60,7 @@ func strandedCopyAdvice(x api.StrandedCopy) string {
 	if x.Elsewhere {
 		return "other copies may have the current data, so follow the advice of: ganglion why " + x.Copy.App
 	}
-	list := topology.Remedies{Copy: x.Copy, Host: x.Mirror, Mirror: x.Mirror != "", Backup: x.Backup}.Ordered()
+	list := state.Remedies{Copy: x.Copy, Host: x.Mirror, Mirror: x.Mirror != "", Backup: x.Backup}.Ordered()
 	if len(list) == 0 {
 		return "it has no mirror and no backup"
 	}

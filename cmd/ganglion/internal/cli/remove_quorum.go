@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -53,11 +53,11 @@ func quorumText(hosts []api.Host, gone string, singletons []string) string {
 		}
 	}
 
-	voters := topology.TargetVoters(left)
+	voters := state.TargetVoters(left)
 	spare := min(voters, left-len(failed)) - (voters/2 + 1)
 	const join = "ganglion add USER@HOST, or ganglion token create, then ganglion join there.\n"
 	switch {
-	case spare > 0 && voters == topology.TargetVoters(before):
+	case spare > 0 && voters == state.TargetVoters(before):
 		return ""
 	case spare > 0:
 		return fmt.Sprintf("Without %s, the mesh has %d voters and survives the loss of only %d. For more voters, add a host: %s", gone, voters, spare, join)

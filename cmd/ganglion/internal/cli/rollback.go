@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -88,7 +89,7 @@ func (c *rollbackCmd) rollBackApp(ctx context.Context, project string, secrets m
 	}
 	list, _ := c.cli.mesh().Apps(ctx) // ignore the error: the list is needed only for the note below
 	if i := slices.IndexFunc(list, func(st topology.AppStatus) bool { return st.App == app }); i >= 0 && len(list[i].Ahead) > 0 {
-		printNotes(c.cli, []string{topology.DescribeAppsNotRolledBack(list[i].Ahead) + "; ganglion rollback APP takes one back"})
+		printNotes(c.cli, []string{state.DescribeAppsNotRolledBack(list[i].Ahead) + "; ganglion rollback APP takes one back"})
 	}
 	return c.awaitAndPrint(ctx, app, changes[0])
 }

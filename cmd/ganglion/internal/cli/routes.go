@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -104,14 +105,14 @@ func printURLs(c *cli, apps []topology.AppStatus, fault error) {
 
 func deleteIngress(ctx context.Context, c *cli, name string, yes bool) error {
 	if name != intent.IngressName {
-		return usagef("delete ingress %q: a mesh has one ingress; write %s", name, topology.IngressKey)
+		return usagef("delete ingress %q: a mesh has one ingress; write %s", name, state.IngressKey)
 	}
-	if err := c.confirm(yes, "delete "+topology.IngressKey, "Take the ingress back to its defaults, without its address? Routes stay."); err != nil {
+	if err := c.confirm(yes, "delete "+state.IngressKey, "Take the ingress back to its defaults, without its address? Routes stay."); err != nil {
 		return err
 	}
 	if err := c.mesh().DeleteIngress(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintln(c.out, topology.IngressKey+": deleted")
+	fmt.Fprintln(c.out, state.IngressKey+": deleted")
 	return nil
 }

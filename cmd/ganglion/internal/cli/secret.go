@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -268,10 +268,10 @@ func secretUsersText(x api.Secret) string {
 	}
 
 	for _, name := range x.BackupTargets {
-		users = append(users, topology.BackupTargetKey(name))
+		users = append(users, state.BackupTargetKey(name))
 	}
 	for _, name := range x.Notifies {
-		users = append(users, topology.NotifyKey(name))
+		users = append(users, state.NotifyKey(name))
 	}
 	if x.DNSHook {
 		users = append(users, "ingress.dns_hook")

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -22,7 +22,7 @@ var errInterrupted = errors.New("interrupted")
 func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		value, err = promptWithoutEcho(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return promptForSecretTwice(t, name) })
-	} else if value, err = io.ReadAll(io.LimitReader(c.in, topology.MaxSecretBytes+1)); !raw && len(value) <= topology.MaxSecretBytes {
+	} else if value, err = io.ReadAll(io.LimitReader(c.in, state.MaxSecretBytes+1)); !raw && len(value) <= state.MaxSecretBytes {
 		value = normalizeSecret(value)
 	}
 	switch {
@@ -30,8 +30,8 @@ func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byt
 		return nil, fmt.Errorf("set secret %s: %w; nothing was changed", name, err)
 	case len(value) == 0:
 		return nil, usagef("set secret %s: the value is empty; type it, or give it on standard input", name)
-	case len(value) > topology.MaxSecretBytes:
-		return nil, usagef("set secret %s: the value has more than %d bytes; put large files into a package", name, topology.MaxSecretBytes)
+	case len(value) > state.MaxSecretBytes:
+		return nil, usagef("set secret %s: the value has more than %d bytes; put large files into a package", name, state.MaxSecretBytes)
 	}
 	return value, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -39,7 +40,7 @@ get its new connections. It needs no leader.`,
 		}
 		if len(args) == 1 {
 			services.Services = slices.DeleteFunc(services.Services, func(s nametable.Service) bool {
-				key, _ := topology.ParsePeerService(s.App)
+				key, _ := state.ParsePeerService(s.App)
 				return key.App != args[0]
 			})
 			if len(services.Services) == 0 {
@@ -83,7 +84,7 @@ func servicesTable(services api.Services, wide bool) *table {
 	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "NETWORKS", "COPIES")...)
 	t.noTruncate = wide
 	for _, s := range services.Services {
-		if key, ok := topology.ParsePeerService(s.App); ok {
+		if key, ok := state.ParsePeerService(s.App); ok {
 			s.App = key.String()
 		}
 		declared, unready := false, ""

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
@@ -50,11 +51,11 @@ type snapshotSummary struct {
 	Stale    bool      `json:"stale,omitempty"` // no leader confirmed the state; set only by ganglion snapshot save
 }
 
-func summariseSnapshot(file string, b topology.Backup) snapshotSummary {
+func summariseSnapshot(file string, b state.Backup) snapshotSummary {
 	s := b.State
 	return snapshotSummary{
 		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
-		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(topology.SecretsOf(s).UserDefined()), Keys: len(s.Trust().CAKey) > 0,
+		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(state.SecretsOf(s).UserDefined()), Keys: len(s.Trust().CAKey) > 0,
 	}
 }
 
@@ -163,19 +164,19 @@ func checkSnapshotTarget(c *cli, path string) error {
 }
 
 // fetchSnapshot asks the mesh for a snapshot, and parses it as a restore would.
-func fetchSnapshot(ctx context.Context, staleReader *client.Stale) (topology.Backup, error) {
+func fetchSnapshot(ctx context.Context, staleReader *client.Stale) (state.Backup, error) {
 	snap, err := staleReader.Snapshot(ctx)
 	if err != nil {
-		return topology.Backup{}, err
+		return state.Backup{}, err
 	}
-	return topology.ReadBackup(bytes.NewReader(snap.Data))
+	return state.ReadBackup(bytes.NewReader(snap.Data))
 }
 
 // addMeshKeys adds the mesh's keys to a snapshot, if the agent has them and the caller may read them. Missing keys are an
 // error only if the mesh has secrets.
-func addMeshKeys(ctx context.Context, c *cli, b *topology.Backup) error {
+func addMeshKeys(ctx context.Context, c *cli, b *state.Backup) error {
 	keys, err := c.mesh().SnapshotKeys(ctx)
-	hasSecrets := topology.SecretsOf(b.State).Len() > 0
+	hasSecrets := state.SecretsOf(b.State).Len() > 0
 	if isCode(err, api.CodeRejected) || isCode(err, api.CodeDenied) {
 		if hasSecrets {
 			return fmt.Errorf("save snapshot: %w; without the keys a new mesh cannot read the secrets in the file, so that needs --without-keys", err)
@@ -195,17 +196,17 @@ func addMeshKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 }
 
 // readSnapshot reads a file that snapshot save wrote. The path "-" is standard input.
-func readSnapshot(c *cli, path string) (topology.Backup, error) {
+func readSnapshot(c *cli, path string) (state.Backup, error) {
 	in := c.in
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return topology.Backup{}, usagef("read snapshot: %w", err)
+			return state.Backup{}, usagef("read snapshot: %w", err)
 		}
 		defer f.Close()
 		in = f
 	}
-	b, err := topology.ReadBackup(in)
+	b, err := state.ReadBackup(in)
 	if err != nil {
 		return b, usagef("%s: %w", path, err)
 	}
@@ -298,7 +299,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 
 // printNotInSnapshot lists the app data and the packages that a restore into a new mesh lacks, because snapshots do not
 // contain them.
-func printNotInSnapshot(c *cli, apps []topology.App, hasPackages bool) {
+func printNotInSnapshot(c *cli, apps []state.App, hasPackages bool) {
 	for _, a := range apps {
 		for _, h := range a.Homes {
 			id := topology.CopyKey{App: a.Spec.Name, N: h.N}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -79,17 +79,17 @@ func TestMeshBeyondOneLogEntryIsRestoredOnAllVoters(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		saved := topology.Restore{MeshID: mesh.ID}
+		saved := state.Restore{MeshID: mesh.ID}
 		for _, spec := range (intent.Intents{Apps: appsWithText(13, 8, 32_000)}).Normalize().Apps {
-			app := topology.App{Versions: map[string]intent.App{}}
-			for v := range topology.MaxHistory {
+			app := state.App{Versions: map[string]intent.App{}}
+			for v := range state.MaxHistory {
 				spec.Run.Env = map[string]string{"VERSION": fmt.Sprint(v)}
 				app.Spec, app.Version = spec, spec.Version()
-				app.Versions[app.Version], app.History = spec, append(app.History, topology.Applied{Version: app.Version})
+				app.Versions[app.Version], app.History = spec, append(app.History, state.Applied{Version: app.Version})
 			}
 			saved.Apps = append(saved.Apps, app)
 		}
-		if _, err := topology.EncodeCommand(topology.Command{Restore: &saved}); err == nil {
+		if _, err := state.EncodeCommand(state.Command{Restore: &saved}); err == nil {
 			t.Fatal("the restore fits one log entry")
 		}
 

@@ -10,41 +10,42 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // testBackup is a mesh of two hosts with an app of two copies on them.
-func testBackup(t *testing.T) topology.Backup {
+func testBackup(t *testing.T) state.Backup {
 	t.Helper()
-	s, index := topology.New(), uint64(0)
-	apply := func(c topology.Command) {
-		var res topology.Result
+	s, index := state.New(), uint64(0)
+	apply := func(c state.Command) {
+		var res state.Result
 		index++
 		if s, res = s.Apply(index, c); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 	}
-	apply(topology.Command{Found: &topology.InitializeMesh{MeshID: "m1", Name: "main", CACert: []byte("cert"), CAKey: []byte("ca"), GossipKey: []byte("gk")}})
+	apply(state.Command{Found: &state.InitializeMesh{MeshID: "m1", Name: "main", CACert: []byte("cert"), CAKey: []byte("ca"), GossipKey: []byte("gk")}})
 	two := 2
 	app := intent.App{Name: "web", Count: &two, Run: intent.Run{Command: []string{"/bin/web"}}}.WithDefaults()
-	apply(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}}})
-	seen := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
+	apply(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}}})
+	seen := state.Observations{Settled: true, Hosts: map[string]state.HostObs{}}
 	for i, host := range []string{"h1", "h2"} {
-		apply(topology.Command{EnrolHost: &topology.EnrolHost{Name: host, ID: "id-" + host}})
-		apply(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "web", N: i, Host: host, Version: app.Version()}}}})
+		apply(state.Command{EnrolHost: &state.EnrolHost{Name: host, ID: "id-" + host}})
+		apply(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{{App: "web", N: i, Host: host, Version: app.Version()}}}})
 		p, _ := s.Placement(topology.CopyKey{App: "web", N: i})
-		seen.Hosts[host] = topology.HostObs{
+		seen.Hosts[host] = state.HostObs{
 			Alive: true, Reported: true, CPU: 2, Memory: 2 << 30, PortMin: 20000, PortMax: 20009,
-			Copies: map[topology.CopyKey]topology.CopyObs{
+			Copies: map[topology.CopyKey]state.CopyObs{
 				p.Key(): {Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Hour, Age: time.Hour},
 			},
 		}
 	}
-	return topology.Backup{State: s, Seen: seen, Saved: time.Unix(1_800_000_000, 0), By: "v0"}
+	return state.Backup{State: s, Seen: seen, Saved: time.Unix(1_800_000_000, 0), By: "v0"}
 }
 
-func backupBytes(t *testing.T, b topology.Backup) []byte {
+func backupBytes(t *testing.T, b state.Backup) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	if err := b.Write(&file); err != nil {
@@ -229,7 +230,7 @@ func TestRestoreNamesThePackagesThatItLacks(t *testing.T) {
 		{intent.Run{Artifact: "https://example.org/shop.tgz", Digest: "sha256:1"}, false},
 	} {
 		var errs bytes.Buffer
-		printNotInSnapshot(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}}, false)
+		printNotInSnapshot(&cli{errs: &errs}, []state.App{{Spec: intent.App{Name: "web", Run: tc.run}}}, false)
 		if strings.Contains(errs.String(), "image of web is not in the snapshot") != tc.named {
 			t.Errorf("%+v: %q", tc.run, &errs)
 		}

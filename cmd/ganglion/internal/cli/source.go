@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // sourceFlags are the flags that control how the declarations in a command's PATH argument are read.
@@ -96,7 +96,7 @@ func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 
 // checkProjectName validates the name of a set like checkName, but also allows the underscores of a Compose project.
 func checkProjectName(operation, name string) error {
-	if len(name) <= topology.MaxID && strings.Contains(name, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(name) {
+	if len(name) <= state.MaxID && strings.Contains(name, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(name) {
 		return nil
 	}
 	return checkName(operation, name)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -93,7 +94,7 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 
 	switch operator := req.Role == trust.RoleOperator; {
 	case cmd.Flags().Changed("uses") && req.Uses < 1:
-		return usagef("create token: --uses %d: want 1 to %d", req.Uses, topology.MaxTokenUses)
+		return usagef("create token: --uses %d: want 1 to %d", req.Uses, state.MaxTokenUses)
 	case operator && req.Can == "":
 		return usagef("create token: an operator needs rights; say --can read or --can write")
 	case operator && req.Host != "":

@@ -7,15 +7,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/internal/packages/syspackage/syspackagetest"
 )
 
 // The hosts of this test install nothing: integration/install has real ones.
 func TestUpgradeChecksItsFiles(t *testing.T) {
-	orders := make(chan topology.MaintenanceOrder, 1)
-	cfg := virtual.Config{Hosts: 1, Seed: 1, Maintain: func(_ string, o topology.MaintenanceOrder) error {
+	orders := make(chan state.MaintenanceOrder, 1)
+	cfg := virtual.Config{Hosts: 1, Seed: 1, Maintain: func(_ string, o state.MaintenanceOrder) error {
 		orders <- o
 		return nil
 	}}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
@@ -110,7 +111,7 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 	for _, d := range list {
 		size, mirror, backup, proved := "-", "-", "-", "-"
 		if d.Bytes > 0 {
-			size = topology.DataSize(d.Bytes)
+			size = state.DataSize(d.Bytes)
 		}
 		if d.Mirror != nil {
 			mirror = statustext.Mirror(*d.Mirror, now)

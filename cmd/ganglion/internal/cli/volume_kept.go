@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -26,7 +27,7 @@ func printKeptVolumes(c *cli, list []topology.KeptData, now time.Time) {
 			owner += " (mirror)"
 		}
 		if !k.Written.IsZero() {
-			written = topology.Ago(now.Sub(k.Written))
+			written = state.Ago(now.Sub(k.Written))
 		}
 		if !k.Until.IsZero() {
 			until = k.Until.Format(time.DateOnly)
@@ -60,7 +61,7 @@ func restoreKeptDataCommand(c *cli) *cobra.Command {
 	w.addTo(cmd, "restore")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id := strings.ToLower(args[1])
-		if !topology.IsValidRetainedDataID(id) {
+		if !state.IsValidRetainedDataID(id) {
 			return usagef("volume restore: %.80q is not the id of kept data; ganglion volume list shows the ids", args[1])
 		}
 		t, err := c.findTarget(cmd.Context(), "volume restore", args[0])

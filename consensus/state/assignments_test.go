@@ -1,0 +1,25 @@
+package state
+
+import (
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// A rollback and an assignment must bring every field that counts for the version.
+func TestStoredSpecMatchesItsVersionHash(t *testing.T) {
+	plain := intent.App{Name: "a", Run: intent.Run{Command: []string{"a"}}}.WithDefaults()
+	full := plain
+	full.Files = map[string]intent.File{"/f": {Content: "x"}}
+	full.Mounts = map[string]intent.Mount{"/m": {Host: "/srv/m"}}
+	full.Volumes = map[string]intent.Volume{"v": {Path: "/v", Shared: true, ReadOnly: true}}
+	full.Restart.On, full.Resources.MemoryLimit = intent.RestartOnFailure, intent.GiB
+	versions := map[string]intent.App{plain.Version(): plain, full.Version(): full}
+	for _, spec := range versions {
+		for version := range versions {
+			if got := (App{Spec: spec, Versions: versions}).withVersion(version, 1).Spec; got.Version() != version {
+				t.Errorf("from %s to %s: %+v", spec.Version(), version, got)
+			}
+		}
+	}
+}
