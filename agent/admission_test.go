@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func allowingRun(name string) []intent.Host { return []intent.Host{{Name: name, AllowRun: new(true)}} }
@@ -48,7 +49,7 @@ func TestPlanAndApplyAgree(t *testing.T) {
 	confined.Confined = true
 	ofSet := operatorToken("pipeline", topology.CanWrite)
 	ofSet.Set = "pipeline"
-	callers := map[string]*api.Client{"admin": h.Client}
+	callers := map[string]*wire.Client{"admin": h.Client}
 	for _, token := range []api.TokenRequest{operatorToken("writer", topology.CanWrite), scoped, confined, ofSet} {
 		callers[token.Name] = h.login(t, token).at(t, h)
 	}
@@ -89,7 +90,7 @@ func TestPlanAndApplyAgree(t *testing.T) {
 func TestLimitedTokenDoesNotTakeOwnershipOfHostSettings(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
-	apply := func(c *api.Client, req api.ApplyRequest) (resp api.ApplyResponse) {
+	apply := func(c *wire.Client, req api.ApplyRequest) (resp api.ApplyResponse) {
 		t.Helper()
 		if err := c.Post(t.Context(), "/v1/apply", nil, req, &resp); err != nil {
 			t.Fatal(err)

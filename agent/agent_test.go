@@ -20,11 +20,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // host is an agent of a test, in this process, on loopback.
 type host struct {
-	*api.Client
+	*wire.Client
 	cfg    Config
 	agent  *Agent
 	cancel context.CancelFunc
@@ -85,7 +86,7 @@ func (h *host) run(t *testing.T) {
 	h.agent, h.cancel, h.done = a, cancel, make(chan error, 1)
 	go func() { h.done <- a.Run(ctx) }()
 	<-a.Ready()
-	if h.Client, err = api.Dial("unix:"+h.cfg.Socket, nil); err != nil {
+	if h.Client, err = wire.Dial("unix:"+h.cfg.Socket, nil); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { h.stop(t) })

@@ -20,6 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // credential is one way to call the API of a host.
@@ -77,7 +79,7 @@ func (c credential) call(t *testing.T, method, path string, body any) (int, api.
 		t.Fatal(err)
 	}
 	if c.via != "" {
-		req.Header.Set(api.HeaderCaller, c.via)
+		req.Header.Set(wire.HeaderCaller, c.via)
 	}
 	resp, err := c.client.Do(req)
 	if err != nil {
@@ -211,14 +213,14 @@ var endpoints = []struct {
 	{"POST /v1/secrets/{name}", "/v1/secrets/none", api.SetSecretRequest{}, anyMember},
 	{"POST /v1/secret-rollout", "", api.SecretRolloutRequest{Names: []string{"none"}}, anyMember},
 	{"DELETE /v1/secrets/{name}", "/v1/secrets/none", nil, anyMember},
-	{"POST /v1/secret-values", "", api.SecretValuesRequest{Host: "h2"}, "host"},
-	{"POST /v1/secret-keys", "", api.SecretKeysRequest{}, ""}, // only another Raft server, with a voter's seal
-	{"POST /v1/secret-keys/fetch", "", api.FetchSecretKeys{}, "host handed-on-agent"},
+	{"POST /v1/secret-values", "", peerapi.SecretValuesRequest{Host: "h2"}, "host"},
+	{"POST /v1/secret-keys", "", peerapi.SecretKeysRequest{}, ""}, // only another Raft server, with a voter's seal
+	{"POST /v1/secret-keys/fetch", "", peerapi.FetchSecretKeys{}, "host handed-on-agent"},
 	{"GET /v1/snapshot", "", nil, anyMember},
 	{"GET /v1/snapshot/keys", "", nil, "operator local"},
 	{"POST /v1/recover", "", api.QuorumRequest{Plan: true}, "handed-on operator local"},
 	{"GET /v1/local/survey", "", nil, "host handed-on-agent"},
-	{"POST /v1/restore", "", api.RestoreRequest{}, anyMember},
+	{"POST /v1/restore", "", wire.RestoreRequest{}, anyMember},
 	{"POST /v1/tokens", "", api.TokenRequest{Role: trust.RoleAgent}, anyMember},
 	{"GET /v1/tokens", "", nil, "handed-on operator local"},
 	{"DELETE /v1/tokens/{id}", "/v1/tokens/none", nil, "handed-on operator local"},
@@ -233,9 +235,9 @@ var endpoints = []struct {
 	{"GET /v1/prometheus", "", nil, anyMember},
 	{"GET /v1/usage", "", nil, anyMember},
 	{"GET /v1/local/usage", "", nil, anyMember},
-	{"POST /v1/local/reflexes/try", "", api.HostTrialRequest{TrialRequest: api.TrialRequest{Rules: []api.TrialRule{{}}}}, "host handed-on-agent"},
-	{"POST /v1/local/inspect", "", api.InspectRequest{}, "host handed-on-agent"},
-	{"POST /v1/local/samples", "", api.SampleRequest{}, "host handed-on-agent"},
+	{"POST /v1/local/reflexes/try", "", peerapi.HostTrialRequest{TrialRequest: api.TrialRequest{Rules: []api.TrialRule{{}}}}, "host handed-on-agent"},
+	{"POST /v1/local/inspect", "", peerapi.InspectRequest{}, "host handed-on-agent"},
+	{"POST /v1/local/samples", "", peerapi.SampleRequest{}, "host handed-on-agent"},
 	{"GET /v1/local/hosts", "", nil, anyMember},
 	{"GET /v1/local/reach", "", nil, anyMember},
 	{"POST /v1/local/apps/{app}/{verb}", "/v1/local/apps/none/stop", nil, "local"},
@@ -259,20 +261,20 @@ var endpoints = []struct {
 	{"POST /v1/local/cp/{app}/{n}", "/v1/local/cp/none/0", nil, "handed-on operator local"},
 	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""},      // only the host that a copy moves to
 	{"POST /v1/local/mirrors/{app}/{id}", "/v1/local/mirrors/none/1", nil, ""}, // only the holder
-	{"POST /v1/report", "", api.Report{Host: "h2"}, "host"},
-	{"POST /v1/report/changes", "", api.ReportChanges{Host: "h2"}, "host"},
+	{"POST /v1/report", "", peerapi.Report{Host: "h2"}, "host"},
+	{"POST /v1/report/changes", "", peerapi.ReportChanges{Host: "h2"}, "host"},
 	{"GET /v1/names", "", nil, anyMember},
 	{"GET /v1/local/services", "", nil, anyMember},
 	{"GET /v1/local/endpoints/{app}", "/v1/local/endpoints/none", nil, anyMember},
-	{"POST /v1/try", "", api.TryRequest{}, "host"},
-	{"POST /v1/try/link", "", api.TryLinkRequest{}, "host"},
-	{"POST /v1/duplicate", "", api.Duplicate{Host: "h2"}, "host handed-on-agent"},
-	{"POST /v1/lease", "", api.LeaseRequest{Host: "h2"}, "host"},
-	{"POST /v1/permit", "", api.PermitRequest{Action: api.ActRequest{Host: "h2"}}, "host"},
-	{"POST /v1/loan", "", api.LoanRequest{Host: "h2"}, "host"},
-	{"POST /v1/act", "", api.ActRequest{Host: "h2"}, "host"},
+	{"POST /v1/try", "", peerapi.TryRequest{}, "host"},
+	{"POST /v1/try/link", "", peerapi.TryLinkRequest{}, "host"},
+	{"POST /v1/duplicate", "", peerapi.Duplicate{Host: "h2"}, "host handed-on-agent"},
+	{"POST /v1/lease", "", peerapi.LeaseRequest{Host: "h2"}, "host"},
+	{"POST /v1/permit", "", peerapi.PermitRequest{Action: peerapi.ActRequest{Host: "h2"}}, "host"},
+	{"POST /v1/loan", "", peerapi.LoanRequest{Host: "h2"}, "host"},
+	{"POST /v1/act", "", peerapi.ActRequest{Host: "h2"}, "host"},
 	{"GET /v1/slice", "/v1/slice?host=h2&era=0&index=0", nil, "host"},
-	{"POST /v1/voter", "", api.VoterRequest{Term: math.MaxUint64}, ""}, // only with a voter's seal
+	{"POST /v1/voter", "", peerapi.VoterRequest{Term: math.MaxUint64}, ""}, // only with a voter's seal
 }
 
 func TestEveryEndpointWithEveryCredential(t *testing.T) {
@@ -362,9 +364,9 @@ func TestReportWithUnknownFieldsIsAccepted(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	body := struct {
-		api.Report
+		peerapi.Report
 		Later string `json:"of_a_later_release"`
-	}{api.Report{Host: "h1"}, "news"}
+	}{peerapi.Report{Host: "h1"}, "news"}
 	own := credential{name: "host", base: "https://" + h.addr(), client: callAs(t, h.agent.member.Load().self.Identity)}
 	waittest.For(t, "report taken", func() error {
 		if status, code := own.call(t, http.MethodPost, "/v1/report", body); status != http.StatusOK {

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // The apps have no copies, so no backup runs.
@@ -25,7 +26,7 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 		}
 		return api.ApplyRequest{Set: "shop", Intents: intent.Intents{Apps: []intent.App{app}}}
 	}
-	apply := func(by *api.Client, req api.ApplyRequest) (resp api.ApplyResponse) {
+	apply := func(by *wire.Client, req api.ApplyRequest) (resp api.ApplyResponse) {
 		t.Helper()
 		if err := by.Post(t.Context(), "/v1/apply", nil, req, &resp); err != nil {
 			t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // rarely is a schedule that does not come during a test.
@@ -182,7 +183,7 @@ func TestLostMeshReturnsFromItsBackup(t *testing.T) {
 		t.Fatalf("%d packages, %v", n, err)
 	}
 	if _, err := c.Restore(t.Context(),
-		api.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
+		wire.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
 		t.Fatal(err)
 	}
 	h.awaitReady(t, "web", 1)

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
@@ -28,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
@@ -155,9 +155,9 @@ type Seams struct {
 	// Fault is called before a part of the agent works on an input. A test panics in it.
 	Fault func(part string, input any)
 	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and senses.
-	Sample func(api.SampleRequest) api.Samples
+	Sample func(peerapi.SampleRequest) peerapi.Samples
 	// Inspect fakes the answers about the users, programs and directories of the host.
-	Inspect func(api.InspectRequest) api.Inspection
+	Inspect func(peerapi.InspectRequest) peerapi.Inspection
 	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
 	// or Driver, in which no ingress process runs.
 	Traffic func(proxy.Table) []proxy.Traffic

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // diskNote is the key of the host note about a disk that refuses writes.
@@ -63,11 +64,11 @@ func describeDiskFault(reason, dir string) string {
 }
 
 // scratchFileNotes names the app with the most scratch files, if the disk is full.
-func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
+func scratchFileNotes(diskFault string, stored []peerapi.Stored) []api.Note {
 	if diskFault != durable.Full || len(stored) == 0 {
 		return nil
 	}
-	most := slices.MaxFunc(stored, func(a, b api.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })
+	most := slices.MaxFunc(stored, func(a, b peerapi.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })
 	if most.Scratch == 0 {
 		return nil
 	}

@@ -5,13 +5,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func TestFullDiskWarningNamesContainerScratchFiles(t *testing.T) {
-	stored := []api.Stored{{App: "db", Bytes: 9e9}, {App: "wiki", Scratch: 2e7, ScratchDir: "/var/cache"}, {App: "www", Scratch: 1e6}}
+	stored := []peerapi.Stored{{App: "db", Bytes: 9e9}, {App: "wiki", Scratch: 2e7, ScratchDir: "/var/cache"}, {App: "www", Scratch: 1e6}}
 	full := durable.WriteFailureReason(syscall.ENOSPC)
 	want := []string{`app wiki has 20 MB of scratch files, most of them in "/var/cache": delete them with ganglion exec, or update the app`}
 	if got := mesh.WarningTexts(scratchFileNotes(full, stored)); !slices.Equal(got, want) {

@@ -8,9 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
-func emitAt(t *testing.T, c *api.Client, name string) (e api.Emitted, err error) {
+func emitAt(t *testing.T, c *wire.Client, name string) (e api.Emitted, err error) {
 	err = c.Post(t.Context(), "/v1/local/events", nil, api.EmitRequest{Name: name}, &e)
 	return e, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // follow collects the marks that h streams until the test ends.
@@ -119,7 +120,7 @@ func TestJustRestartedAgentServesEventsAndReplaysNoneToFollowers(t *testing.T) {
 		hosts[0].run(t)
 		var missing []string
 		n := 0
-		head := func(h http.Header) { missing = h.Values(api.HeaderMissing) }
+		head := func(h http.Header) { missing = h.Values(wire.HeaderMissing) }
 		err := hosts[0].StreamWithHeader(t.Context(), "/v1/events", marks, head, func([]byte) bool { n++; return true })
 		if err != nil || n != 2 && len(missing) == 0 {
 			t.Errorf("%d of 2 marks, missing %q, %v", n, missing, err)
@@ -164,7 +165,7 @@ func TestEventStreamReportsItsStartPosition(t *testing.T) {
 	defer cancel()
 	var begins string
 	q := url.Values{"follow": {"true"}, "filter": {"host.h2.drained"}}
-	head := func(hd http.Header) { begins = hd.Get(api.HeaderSeq); cancel() }
+	head := func(hd http.Header) { begins = hd.Get(wire.HeaderSeq); cancel() }
 	h.StreamWithHeader(ctx, "/v1/local/events", q, head, func([]byte) bool { return true })
 	h.mark(7) // during the break
 	q.Set("after", begins)

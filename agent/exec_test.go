@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // execResult is the result of a command that ran beside a copy.
@@ -32,11 +33,11 @@ func (h *host) exec(t *testing.T, app, n, in string, start api.ExecStart) execRe
 	r, w := io.Pipe()
 	defer w.Close()
 	go func() {
-		_ = api.WriteJSONFrame(w, api.FrameStart, start)
+		_ = wire.WriteJSONFrame(w, wire.FrameStart, start)
 		if in != "" {
-			_ = api.WriteFrame(w, api.FrameStdin, []byte(in))
+			_ = wire.WriteFrame(w, wire.FrameStdin, []byte(in))
 		}
-		_ = api.WriteFrame(w, api.FrameStdin, nil)
+		_ = wire.WriteFrame(w, wire.FrameStdin, nil)
 	}()
 	out, err := h.Exec(t.Context(), app, n, r)
 	if err != nil {
@@ -45,16 +46,16 @@ func (h *host) exec(t *testing.T, app, n, in string, start api.ExecStart) execRe
 	defer out.Close()
 	var res execResult
 	for {
-		kind, data, err := api.ReadFrame(out)
+		kind, data, err := wire.ReadFrame(out)
 		if err != nil {
 			t.Fatalf("%v after %+v", err, res)
 		}
 		switch kind {
-		case api.FrameStdout:
+		case wire.FrameStdout:
 			res.out += string(data)
-		case api.FrameStderr:
+		case wire.FrameStderr:
 			res.errs += string(data)
-		case api.FrameEnd:
+		case wire.FrameEnd:
 			if err := json.Unmarshal(data, &res.end); err != nil {
 				t.Fatal(err)
 			}
@@ -116,12 +117,12 @@ func (h *host) beginExec(ctx context.Context, t *testing.T, script string) io.Re
 	t.Helper()
 	r, w := io.Pipe()
 	t.Cleanup(func() { w.Close() })
-	go func() { _ = api.WriteJSONFrame(w, api.FrameStart, shell("echo here; "+script)) }()
+	go func() { _ = wire.WriteJSONFrame(w, wire.FrameStart, shell("echo here; "+script)) }()
 	out, err := h.Exec(ctx, "web", "0", r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, data, err := api.ReadFrame(out); err != nil || string(data) != "here\n" {
+	if _, data, err := wire.ReadFrame(out); err != nil || string(data) != "here\n" {
 		t.Fatalf("%q, %v", data, err)
 	}
 	return out
@@ -171,7 +172,7 @@ func TestExecEndsWithItsClient(t *testing.T) {
 	silent, stop := context.WithTimeout(t.Context(), 5*time.Second) // long enough to get an answer
 	defer stop()
 	r, w := io.Pipe()
-	go func() { _ = api.WriteJSONFrame(w, api.FrameStart, shell("sleep 1000")) }()
+	go func() { _ = wire.WriteJSONFrame(w, wire.FrameStart, shell("sleep 1000")) }()
 	if out, err := h.Exec(silent, "web", "0", r); err != nil {
 		t.Errorf("a command that says nothing: %v", err)
 	} else {
@@ -183,7 +184,7 @@ func TestExecEndsWithItsClient(t *testing.T) {
 	if err := h.Post(t.Context(), "/v1/apps/web/restart", url.Values{"copy": {"0"}}, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	if kind, data, err := api.ReadFrame(out); kind != api.FrameEnd || !bytes.Contains(data, []byte("the copy has ended")) {
+	if kind, data, err := wire.ReadFrame(out); kind != wire.FrameEnd || !bytes.Contains(data, []byte("the copy has ended")) {
 		t.Errorf("with its copy it ends as %c %s, %v", kind, data, err)
 	}
 }
@@ -203,7 +204,7 @@ func TestExecIsDeniedToHosts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			req.Header.Set(api.HeaderCaller, tc.caller)
+			req.Header.Set(wire.HeaderCaller, tc.caller)
 			resp, err := s.connections.HTTP.RoundTrip(req)
 			if err != nil {
 				t.Fatal(err)

@@ -20,6 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // layerWith returns a layer with executable files that all hold the account of the user app.
@@ -61,7 +63,7 @@ func (h *host) storeImage(t *testing.T, name string, layer []byte) intent.App {
 	return intent.App{Name: name, Count: new(0), Run: intent.Run{Image: name + ":1", Digest: h.store(t, content), Layers: im.Layers()}}
 }
 
-func checkImage(t *testing.T, c *api.Client, app intent.App) error {
+func checkImage(t *testing.T, c *wire.Client, app intent.App) error {
 	t.Helper()
 	for {
 		var out api.ImageChecked
@@ -111,7 +113,7 @@ func imageNames(t *testing.T, leader, h *host) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	waittest.For(t, "the voter keeps the image and its layer", func() error {
-		var list []api.LocalArtifact
+		var list []peerapi.LocalArtifact
 		err := leader.Get(t.Context(), "/v1/local/artifacts", nil, &list)
 		if err == nil && (len(list) != 2 || !list[0].Pinned || !list[1].Pinned) {
 			err = fmt.Errorf("%+v", list)

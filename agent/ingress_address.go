@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // watchIngressReadiness notifies the keeper of floating addresses whether this host is ready to hold the ingress's floating
@@ -23,9 +24,9 @@ func (m *meshMember) watchIngressReadiness(ctx context.Context) error {
 }
 
 // addIngressAddressProblem adds to a report why this host cannot hold the address of the ingress.
-func (r *hostReportBuilder) addIngressAddressProblem(rep *api.Report) {
+func (r *hostReportBuilder) addIngressAddressProblem(rep *peerapi.Report) {
 	if why, own := r.reflexes.Addresses().IngressAddressProblem(); why != "" {
-		rep.Address = &api.AddressReport{Why: why, Own: own}
+		rep.Address = &peerapi.AddressReport{Why: why, Own: own}
 		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: troubles.HostIngress, Text: "cannot hold the address of the ingress: " + why})
 	}
 }

@@ -3,16 +3,16 @@ package agent
 import (
 	"os"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // inspect answers the leader's question whether this host can run some programs, and has files in some directories.
-func (m *meshMember) inspect(req api.InspectRequest) (answer api.Inspection) {
+func (m *meshMember) inspect(req peerapi.InspectRequest) (answer peerapi.Inspection) {
 	switch seams := m.cfg.Seams; {
 	case seams.Inspect != nil:
 		return seams.Inspect(req)

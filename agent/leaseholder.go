@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -15,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // lastRenewalTimeout limits how long a stopping agent waits for the answer to its last renewal.
@@ -104,7 +104,7 @@ func (h *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after ti
 	h.requests.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, longest) // an answer after the longest lease duration could extend no lease
 		defer cancel()
-		h.renew(ctx, api.LeaseRequest{Host: h.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, leaseDurations)
+		h.renew(ctx, peerapi.LeaseRequest{Host: h.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, leaseDurations)
 	})
 	return true, tick.Next
 }
@@ -117,7 +117,7 @@ func (h *leaseHolder) tick(now time.Duration, held []state.HeldLease) leases.Ren
 
 // renew requests a renewal and extends the leases. A deadline counts from when the request was
 // sent, never from the answer.
-func (h *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sentAt leases.RenewalAttempt, leaseDurations map[state.LeaseRef]time.Duration) {
+func (h *leaseHolder) renew(ctx context.Context, req peerapi.LeaseRequest, sentAt leases.RenewalAttempt, leaseDurations map[state.LeaseRef]time.Duration) {
 	renewed, err := h.requestRenewal(ctx, req)
 	if err != nil {
 		h.log.Debug("renew leases", "error", err)
@@ -150,14 +150,14 @@ func (h *leaseHolder) extend(ctx context.Context, ref state.LeaseRef, until time
 }
 
 // requestRenewal sends a renewal to the leader, through another voter if the leader is unreachable.
-func (h *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]state.LeaseRef, error) {
+func (h *leaseHolder) requestRenewal(ctx context.Context, req peerapi.LeaseRequest) ([]state.LeaseRef, error) {
 	if h.leader.Leading() {
 		return h.leader.RenewLeases(ctx, req, h.self.ID())
 	}
 	deadline, _ := ctx.Deadline()
 	err := errors.New("no voter is known yet")
 	for _, addr := range h.router.VoterAddrs() {
-		var out api.LeaseResponse
+		var out peerapi.LeaseResponse
 		// Each attempt gets a third of the time left, so that a hung leader leaves time for another voter.
 		attemptCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
 		err = h.connections.Client(addr).Post(attemptCtx, "/v1/lease", nil, req, &out)

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func liveProgram(t *testing.T) string { return tiertest.Program(t, "integration/liveprogram") }
@@ -20,7 +21,7 @@ func liveProgram(t *testing.T) string { return tiertest.Program(t, "integration/
 func TestBuildLiveProgram(t *testing.T) { liveProgram(t) }
 
 // applyLive applies the program of the tests as the set infra.
-func applyLive(t *testing.T, agent *api.Client) (client.Live, error) {
+func applyLive(t *testing.T, agent *wire.Client) (client.Live, error) {
 	t.Helper()
 	live := client.New(client.Config{Agent: agent}).Live()
 	p, err := live.Prepare(t.Context(), client.LiveDeclaration{Path: liveProgram(t), Set: "infra"})

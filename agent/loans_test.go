@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // The budget lends one token and no second. An unspent token is free as soon as its holder
@@ -18,9 +18,9 @@ func TestActionBudgetTokenIsNotGrantedTwice(t *testing.T) {
 	h.init(t)
 	m := h.agent.member.Load()
 	asked := 0
-	borrow := func(tokens int, settled ...api.SettledLoan) (loan api.LoanResponse, why string, err error) {
+	borrow := func(tokens int, settled ...peerapi.SettledLoan) (loan peerapi.LoanResponse, why string, err error) {
 		asked++
-		resp, err := m.leader.Lend(t.Context(), api.LoanRequest{Host: "h1", Boot: "boot", Tokens: tokens, Key: strconv.Itoa(asked), Settled: settled})
+		resp, err := m.leader.Lend(t.Context(), peerapi.LoanRequest{Host: "h1", Boot: "boot", Tokens: tokens, Key: strconv.Itoa(asked), Settled: settled})
 		if resp.Hosts != 1 && err == nil {
 			t.Errorf("a mesh of %d hosts", resp.Hosts)
 		}
@@ -44,11 +44,11 @@ func TestActionBudgetTokenIsNotGrantedTwice(t *testing.T) {
 		t.Errorf("asked again with the same key: %+v, %q, %v", same, why, err)
 	}
 	asked = 2
-	second, why, err := borrow(1, api.SettledLoan{ID: loan.ID, Spent: 0})
+	second, why, err := borrow(1, peerapi.SettledLoan{ID: loan.ID, Spent: 0})
 	if err != nil || second.Tokens != 1 || second.ID == loan.ID {
 		t.Fatalf("with the first unspent: %+v, %q, %v", second, why, err)
 	}
-	if third, why, err := borrow(1, api.SettledLoan{ID: second.ID, Spent: 1}); err != nil || third.Tokens != 0 || why == "" {
+	if third, why, err := borrow(1, peerapi.SettledLoan{ID: second.ID, Spent: 1}); err != nil || third.Tokens != 0 || why == "" {
 		t.Errorf("with the second spent: %+v, %q, %v", third, why, err)
 	}
 	if permit, _, err := borrow(0); err != nil || permit.Tokens != 0 {

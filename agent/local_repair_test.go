@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -105,7 +106,7 @@ func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	writer := h.login(t, operatorToken("writer", topology.CanWrite)).at(t, h)
-	apply := func(c *api.Client, in intent.Intents) error {
+	apply := func(c *wire.Client, in intent.Intents) error {
 		return c.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil)
 	}
 	isDenied := func(err error) bool {
@@ -137,7 +138,7 @@ func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 
 	forged := state.New().ToRestoreCommand()
 	forged.Reflexes = []state.Reflex{{Spec: intent.Intents{Reflexes: []intent.Reflex{changedRule}}.Normalize().Reflexes[0]}}
-	if err := writer.Post(t.Context(), "/v1/restore", nil, api.RestoreRequest{Restore: forged, Check: true}, nil); !isDenied(err) {
+	if err := writer.Post(t.Context(), "/v1/restore", nil, wire.RestoreRequest{Restore: forged, Check: true}, nil); !isDenied(err) {
 		t.Errorf("a snapshot with another rule: %v", err)
 	}
 }
@@ -147,7 +148,7 @@ func TestRuleDryRunRunsCommandsOnlyIfPermitted(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.AllowHostBlocks = true })
 	h.init(t)
 	in, dir := fileRepair(t)
-	try := func(c *api.Client) api.TargetTrial {
+	try := func(c *wire.Client) api.TargetTrial {
 		t.Helper()
 		var trial api.Trial
 		if err := c.Post(t.Context(), "/v1/reflexes/try", nil, api.TrialOf(in), &trial); err != nil || len(trial.Hosts) != 1 {

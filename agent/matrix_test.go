@@ -25,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 var updateDocs = flag.Bool("update", false, "rewrite the tables of SECURITY.md and docs/files.md")
@@ -250,7 +251,7 @@ func revokeDuringStreams(t *testing.T, hosts []*host, o operator) map[string]boo
 			ended[route] = true
 			reading.Go(func() {
 				defer resp.Body.Close()
-				if _, err := io.Copy(io.Discard, resp.Body); err != nil || !strings.Contains(resp.Trailer.Get(api.HeaderDenied), "revoked") {
+				if _, err := io.Copy(io.Discard, resp.Body); err != nil || !strings.Contains(resp.Trailer.Get(wire.HeaderDenied), "revoked") {
 					t.Errorf("%s at %s after the revocation: %v, trailer %v", route, h.cfg.Name, err, resp.Trailer)
 				}
 			})
@@ -292,7 +293,7 @@ func openStream(ctx context.Context, t *testing.T, c credential, method, path st
 		r, w := io.Pipe()
 		context.AfterFunc(ctx, func() { w.Close() })
 		start, _ := json.Marshal(api.ExecStart{Command: besideCopy()})
-		go api.WriteFrame(w, api.FrameStart, start) //nolint:errcheck // the answer shows a failure
+		go wire.WriteFrame(w, wire.FrameStart, start) //nolint:errcheck // the answer shows a failure
 		body = r
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)

@@ -128,7 +128,7 @@ type meshMember struct {
 	cloneDetector  *clones.CloneDetector
 
 	cordon        *cordon.Manager
-	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see api.ReportAck
+	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see peerapi.ReportAck
 	yieldChanged  chan struct{} // signalled when yieldsAddress changes; capacity 1
 
 	// The events of this host.

@@ -20,6 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func operatorToken(name string, can topology.Can, apps ...string) api.TokenRequest {
@@ -64,9 +66,9 @@ func (h *host) login(t *testing.T, req api.TokenRequest) operator {
 	return operator{token, id}
 }
 
-func (o operator) at(t *testing.T, h *host) *api.Client {
+func (o operator) at(t *testing.T, h *host) *wire.Client {
 	t.Helper()
-	c, err := api.Dial("https://"+h.addr(), o.id.ClientTLS(trust.ALPNH2))
+	c, err := wire.Dial("https://"+h.addr(), o.id.ClientTLS(trust.ALPNH2))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +134,7 @@ func TestAppScopedTokenIsLimitedOnForwardedRequests(t *testing.T) {
 	t.Run("is named", func(t *testing.T) { checkChangesAreNamed(t, h2, ann, own) })
 }
 
-func readAll(ctx context.Context, c *api.Client, target string) (string, error) {
+func readAll(ctx context.Context, c *wire.Client, target string) (string, error) {
 	path, query, _ := strings.Cut(target, "?")
 	q, _ := url.ParseQuery(query)
 	var text bytes.Buffer
@@ -143,7 +145,7 @@ func readAll(ctx context.Context, c *api.Client, target string) (string, error) 
 	return text.String(), err
 }
 
-func checkSeesOnlyWeb(t *testing.T, h *host, ann *api.Client) {
+func checkSeesOnlyWeb(t *testing.T, h *host, ann *wire.Client) {
 	for path, showsWeb := range map[string]bool{
 		"/v1/status": true, "/v1/local/status": true, "/v1/intents": true, "/v1/intents?set=all": true, "/v1/sets": true, "/v1/reflexes": true,
 		"/v1/local/reflexes": true, "/v1/usage": true, "/v1/local/usage": true, "/v1/events": true, "/v1/local/events": true,
@@ -178,7 +180,7 @@ func checkSeesOnlyWeb(t *testing.T, h *host, ann *api.Client) {
 	}
 }
 
-func checkDeclaresOnlyWeb(t *testing.T, ann *api.Client) {
+func checkDeclaresOnlyWeb(t *testing.T, ann *wire.Client) {
 	apps := func(apps ...intent.App) api.ApplyRequest {
 		return api.ApplyRequest{Intents: intent.Intents{Apps: apps}}
 	}
@@ -203,7 +205,7 @@ func checkDeclaresOnlyWeb(t *testing.T, ann *api.Client) {
 	}
 }
 
-func checkChangesAreNamed(t *testing.T, h *host, ann *api.Client, app intent.App) {
+func checkChangesAreNamed(t *testing.T, h *host, ann *wire.Client, app intent.App) {
 	me, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
@@ -318,7 +320,7 @@ func checkEndedTokensGo(t *testing.T, h *host, expired, usedUp string) {
 	}
 	text, _ := json.Marshal(list)
 	first, last := list[0], list[len(list)-1]
-	if first.Expires == nil || first.Expires.Sub(first.Created).Round(time.Minute) != api.JoinTokenTTL || last.Expires != nil {
+	if first.Expires == nil || first.Expires.Sub(first.Created).Round(time.Minute) != peerapi.JoinTokenTTL || last.Expires != nil {
 		t.Errorf("the token of init must last a day, and the last one for ever: %s", text)
 	}
 	if bytes.Contains(text, []byte(expired)) || list[1].ID != usedUp || list[1].State != api.TokenUsedUp || list[1].Used != 1 {

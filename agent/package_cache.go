@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
@@ -279,7 +280,7 @@ func (pc *packageCache) packageSources(preferredHost string) []artifact.Source {
 		if h.Status != gossip.StatusAlive || h.Name == pc.self.Name || h.Tags[mesh.TagMesh] == "" {
 			continue
 		}
-		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], pc.connections.BulkTransportFor(h), h.Tags[mesh.TagMesh])}
+		src := &meshPackageSource{name: h.Name, client: wire.New("https://"+h.Tags[mesh.TagMesh], pc.connections.BulkTransportFor(h), h.Tags[mesh.TagMesh])}
 		switch {
 		case pc.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
 		case h.Name == preferredHost:
@@ -297,7 +298,7 @@ func (pc *packageCache) packageSources(preferredHost string) []artifact.Source {
 // meshPackageSource is another host of the mesh as a source of packages.
 type meshPackageSource struct {
 	name   string
-	client *api.Client
+	client *wire.Client
 }
 
 func (s *meshPackageSource) String() string { return s.name }

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // TestActionWithoutABudgetTokenIsRefused: a reflex's request without a token of the action budget (S7) is refused,
@@ -18,14 +19,14 @@ func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 	h.init(t)
 	for _, op := range []string{"drain_self", "evict"} {
 		waittest.For(t, op+" to be refused", func() error { // once there is a leader
-			err := h.agent.member.Load().leader.Act(t.Context(), api.ActRequest{Host: "h1", Op: op, App: "web", Rule: "r", Why: "test"}, "key")
+			err := h.agent.member.Load().leader.Act(t.Context(), peerapi.ActRequest{Host: "h1", Op: op, App: "web", Rule: "r", Why: "test"}, "key")
 			if api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "no token") {
 				return fmt.Errorf("it says %v", err)
 			}
 			return nil
 		})
 	}
-	req := api.ActRequest{Host: "h1", Op: "evict", App: "web", Rule: "r", Why: "test", Loan: 1, Chain: "hot,Flee"}
+	req := peerapi.ActRequest{Host: "h1", Op: "evict", App: "web", Rule: "r", Why: "test", Loan: 1, Chain: "hot,Flee"}
 	if err := h.agent.member.Load().leader.Act(t.Context(), req, "other"); api.CodeOf(err) != api.CodeInvalid ||
 		!strings.Contains(err.Error(), "is not the name of a rule") {
 		t.Errorf("a chain of what are no rules: %v", err)
@@ -37,8 +38,8 @@ func TestRetriedPermitRequestChargesTheActionBudgetOnlyOnce(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	m := h.agent.member.Load()
-	ask := func(key, op, app string) (permit api.Permit, err error) {
-		req := api.PermitRequest{Action: api.ActRequest{Host: "h1", Op: op, App: app, Rule: "r", Why: "test"}, Boot: "boot", Key: key, Alive: 1}
+	ask := func(key, op, app string) (permit peerapi.Permit, err error) {
+		req := peerapi.PermitRequest{Action: peerapi.ActRequest{Host: "h1", Op: op, App: app, Rule: "r", Why: "test"}, Boot: "boot", Key: key, Alive: 1}
 		err = m.connections.Client(h.addr()).Post(t.Context(), "/v1/permit", nil, req, &permit)
 		return permit, err
 	}
@@ -54,13 +55,13 @@ func TestRetriedPermitRequestChargesTheActionBudgetOnlyOnce(t *testing.T) {
 	if host, _ := st.Host("h1"); host.Drain == topology.DrainNone || len(st.ActionBudgetGrants()) != 1 || st.ActionBudgetGrants()[0].Used != 1 {
 		t.Errorf("host %+v, charged %+v", host, st.ActionBudgetGrants())
 	}
-	if permit, err := ask("3", api.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "1 of 1") {
+	if permit, err := ask("3", peerapi.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "1 of 1") {
 		t.Errorf("with the budget spent: %+v, %v", permit, err)
 	}
 	for _, name := range []string{"h2", "h3"} {
 		m.raft.Node().Apply(t.Context(), state.Command{EnrolHost: &state.EnrolHost{Name: name, ID: name}})
 	}
-	if permit, err := ask("4", api.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "unhealthy to host h1") {
+	if permit, err := ask("4", peerapi.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "unhealthy to host h1") {
 		t.Errorf("a host that sees one of three: %+v, %v", permit, err)
 	}
 }

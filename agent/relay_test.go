@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // TestReportsAndLogsWithoutTheLeader: a voter forwards a host report, and only a voter may. The
@@ -27,8 +28,8 @@ func TestReportsAndLogsWithoutTheLeader(t *testing.T) {
 	voter := named(m.Voters[slices.IndexFunc(m.Voters, func(n string) bool { return n != m.Leader })])
 
 	own := credential{name: "plain", client: callAs(t, plain.agent.member.Load().self.Identity), base: "https://" + voter.addr()}
-	report := func(seq uint64) api.Report {
-		return api.Report{Host: plain.cfg.Name, HostID: "forged", Boot: "test", Seq: seq, Voter: "auto"}
+	report := func(seq uint64) peerapi.Report {
+		return peerapi.Report{Host: plain.cfg.Name, HostID: "forged", Boot: "test", Seq: seq, Voter: "auto"}
 	}
 	waittest.For(t, "relayed", func() error {
 		if status, code := own.call(t, "POST", "/v1/report", report(1)); status != 200 {

@@ -3,10 +3,10 @@ package agent
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/reporting"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // newReporter builds the sender of this host's reports to the leader. It connects the parts of the agent that supply a
@@ -23,7 +23,7 @@ func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWa
 		Mesh: m.membership(), Leader: m.leader, Copies: m.copies, Freeze: m.freeze, Keys: m.keys, Notes: m.warnings, Prober: m.prober,
 		ReportNow: m.reportNow, Logger: m.log, ClockTolerance: leader.ClockTolerance,
 		OnAck: m.applyReportAck, OnNewLeader: newVoterOverloadWatch(m).observeElection,
-		Survey: func() (api.Report, func()) {
+		Survey: func() (peerapi.Report, func()) {
 			// Shutdown waits until the leader has received a report with this host's final state. Read the flag before
 			// building the report, so that an earlier report is not mistaken for that one.
 			leaving := shutdown.releasingAddresses.Load()
@@ -33,7 +33,7 @@ func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWa
 }
 
 // applyReportAck passes the leader's answer to a report to the parts that it concerns.
-func (m *meshMember) applyReportAck(ack api.ReportAck) {
+func (m *meshMember) applyReportAck(ack peerapi.ReportAck) {
 	m.cloneDetector.SetIdentityOwnerIP(ack.Holder)
 	m.recordKnownAddress()
 	m.services.Probe(ack.Probe)

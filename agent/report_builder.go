@@ -6,7 +6,6 @@ import (
 
 	"github.com/shirou/gopsutil/v3/mem"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/cordon"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
@@ -23,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -78,13 +78,13 @@ func totalMemory() int64 {
 }
 
 // report returns the current state of the host. The reporter adds the protocol's own fields, such as Seq.
-func (r *hostReportBuilder) report() api.Report {
+func (r *hostReportBuilder) report() peerapi.Report {
 	// Read the ended leases before the states of the copies. Otherwise the report could list a lease as ended and its copy
 	// as still running.
 	ended := r.copies.ReleaseUnusedLeases()
 	all, index := r.copies.ReportsWithIndex()
 	done, left := r.decommission.IsCleanupDone(index)
-	rep := api.Report{
+	rep := peerapi.Report{
 		Host: r.self.Name, HostID: r.self.ID(), Boot: r.self.Life,
 		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
 		CPU: float64(runtime.NumCPU()), Memory: r.memory,
@@ -132,13 +132,13 @@ func (r *hostReportBuilder) report() api.Report {
 	r.addIngressAddressProblem(&rep)
 	rep.Notes = mesh.WarningTexts(rep.KindedNotes)
 
-	rep.Copies = make([]api.CopyReport, 0, len(all))
+	rep.Copies = make([]peerapi.CopyReport, 0, len(all))
 	for _, c := range all {
 		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)
-		rep.Copies = append(rep.Copies, r.withDataSize(api.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
+		rep.Copies = append(rep.Copies, r.withDataSize(peerapi.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
 	}
 	for _, t := range r.data.IncomingTransfers() {
-		rep.Transfers = append(rep.Transfers, api.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
+		rep.Transfers = append(rep.Transfers, peerapi.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
 	}
 
 	now := time.Now()
@@ -153,7 +153,7 @@ func (r *hostReportBuilder) report() api.Report {
 }
 
 // withDataSize adds the size of a copy's data to its report, if the app has volumes.
-func (r *hostReportBuilder) withDataSize(rep api.CopyReport, id workload.CopyID) api.CopyReport {
+func (r *hostReportBuilder) withDataSize(rep peerapi.CopyReport, id workload.CopyID) peerapi.CopyReport {
 	if !r.assignments.appHasVolumes(id.App) {
 		return rep
 	}

@@ -3,13 +3,13 @@ package agent
 import (
 	"context"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/live/samples"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // sampleMetrics measures on this host the values that live programs read. A live program is a user's program that
 // the leader runs to compute declarations, like an autoscaler.
-func (m *meshMember) sampleMetrics(ctx context.Context, req api.SampleRequest) api.Samples {
+func (m *meshMember) sampleMetrics(ctx context.Context, req peerapi.SampleRequest) peerapi.Samples {
 	if m.cfg.Seams.Sample != nil {
 		return m.cfg.Seams.Sample(req)
 	}

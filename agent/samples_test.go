@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func TestHostServesMetricSamplesOfItsCopies(t *testing.T) {
@@ -42,12 +43,12 @@ func TestHostServesMetricSamplesOfItsCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	req := api.SampleRequest{KeepMS: 1000, Reads: []intent.Read{
+	req := peerapi.SampleRequest{KeepMS: 1000, Reads: []intent.Read{
 		{Topic: intent.TopicMetric, App: "queue", Name: "jobs_waiting"}, {Topic: intent.TopicCPU, App: "queue"}, {Topic: intent.TopicMemory, App: "queue"},
 		{Topic: intent.TopicSense, Name: "heat"}, {Topic: intent.TopicSense, Name: "mood"}, {Topic: intent.TopicSense, Name: "broken"},
 	}}
 	waittest.For(t, "all samples", func() error {
-		var got api.Samples
+		var got peerapi.Samples
 		if err := m.connections.Client(h.addr()).Post(t.Context(), "/v1/local/samples", nil, req, &got); err != nil {
 			return err
 		}

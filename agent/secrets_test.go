@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
 )
 
@@ -35,14 +36,14 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	first := h1.awaitReady(t, "web", 2).Version
 
 	asH2 := h2.agent.member.Load().connections.Client(h1.addr())
-	var values []api.SecretValue
-	err := asH2.Post(t.Context(), "/v1/secret-values", nil, api.SecretValuesRequest{Host: "h2", Wanted: refs}, &values)
+	var values []peerapi.SecretValue
+	err := asH2.Post(t.Context(), "/v1/secret-values", nil, peerapi.SecretValuesRequest{Host: "h2", Wanted: refs}, &values)
 	if err != nil || len(values) != 1 || values[0].Name != "own" || len(values[0].Value) != 32 {
 		t.Errorf("values of h2: %v, %v", values, err)
 	}
 	st := h1.agent.member.Load().raft.Node().State()
 	proof, _ := h1.authority().SignPayload("secret keys", []byte(h2.agent.member.Load().self.ID())) // as a former voter could
-	ask := api.SecretKeysRequest{IDs: state.SecretsOf(st).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
+	ask := peerapi.SecretKeysRequest{IDs: state.SecretsOf(st).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
 	if err := asH2.Post(t.Context(), "/v1/secret-keys", nil, ask, nil); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("keys for a host without a Raft server: %v", err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // localAPI returns the handler for the local socket. It serves the full API while this host is in a mesh, and otherwise
@@ -59,17 +60,17 @@ func (a *Agent) localAPI() http.Handler {
 // handlerBeforeMembership adapts h into a handler for a host that has no mesh.
 func (a *Agent) handlerBeforeMembership(h func(r *http.Request, body []byte) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(api.HeaderHost, a.cfg.Name)
+		w.Header().Set(wire.HeaderHost, a.cfg.Name)
 		body, err := server.ReadBody(r)
 		var v any
 		if err == nil {
 			v, err = h(r, body)
 		}
 		if err != nil {
-			api.WriteError(w, mesh.APIError(err))
+			wire.WriteError(w, mesh.APIError(err))
 			return
 		}
-		api.WriteJSON(w, http.StatusOK, v)
+		wire.WriteJSON(w, http.StatusOK, v)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh: without a leader, a host accepts only an order with the
@@ -26,8 +27,8 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 		t.Fatal(err)
 	}
 	elsewhere, _ := state.New().Apply(1, foreign[0])
-	req := api.VoterRequest{Server: "s1", Term: 7}
-	order := func(s *state.State, host string, change func(*api.VoterRequest)) api.VoterRequest {
+	req := peerapi.VoterRequest{Server: "s1", Term: 7}
+	order := func(s *state.State, host string, change func(*peerapi.VoterRequest)) peerapi.VoterRequest {
 		sealed, err := mesh.SignVoterRequest(s, host, req)
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +36,7 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 		change(&sealed)
 		return sealed
 	}
-	asIs := func(*api.VoterRequest) {}
+	asIs := func(*peerapi.VoterRequest) {}
 	if err := mesh.VerifyVoterRequest(id, "s1", order(st, "h1", asIs)); err != nil {
 		t.Fatal(err)
 	}
@@ -43,13 +44,13 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, bad := range map[string]api.VoterRequest{
+	for name, bad := range map[string]peerapi.VoterRequest{
 		"no seal":             req,
-		"a host's signature":  order(st, "h1", func(r *api.VoterRequest) { r.Seal = sig }),
+		"a host's signature":  order(st, "h1", func(r *peerapi.VoterRequest) { r.Seal = sig }),
 		"another mesh's seal": order(elsewhere, "h1", asIs),
 		"another host's":      order(st, "h2", asIs),
-		"another term":        order(st, "h1", func(r *api.VoterRequest) { r.Term++ }),
-		"another wish":        order(st, "h1", func(r *api.VoterRequest) { r.Run = true }),
+		"another term":        order(st, "h1", func(r *peerapi.VoterRequest) { r.Term++ }),
+		"another wish":        order(st, "h1", func(r *peerapi.VoterRequest) { r.Run = true }),
 	} {
 		if err := mesh.VerifyVoterRequest(id, "s1", bad); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s: %v", name, err)

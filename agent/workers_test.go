@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // addWorker joins a new worker through h, which leads. slice is as in slicePorts.
@@ -99,18 +100,18 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 	t.Run("it speaks for nobody else", func(t *testing.T) {
 		for _, via := range []string{"local", "operator/ann", "agent/h1", "worker/w2"} {
 			c := credential{name: "worker", base: "https://" + h1.addr(), client: callAs(t, w1.agent.member.Load().self.Identity), via: via}
-			for path, body := range map[string]any{"/v1/tokens": api.TokenRequest{}, "/v1/hosts/w2/drain": nil, "/v1/lease": api.LeaseRequest{Host: "w2"}} {
+			for path, body := range map[string]any{"/v1/tokens": api.TokenRequest{}, "/v1/hosts/w2/drain": nil, "/v1/lease": peerapi.LeaseRequest{Host: "w2"}} {
 				if _, code := c.call(t, http.MethodPost, path, body); code != api.CodeDenied {
 					t.Errorf("%s for %s: %q", path, via, code)
 				}
 			}
 		}
-		permit := api.PermitRequest{Key: "k", Action: api.ActRequest{Host: "w1", Op: "drain_self", Why: "operator/ann"}}
+		permit := peerapi.PermitRequest{Key: "k", Action: peerapi.ActRequest{Host: "w1", Op: "drain_self", Why: "operator/ann"}}
 		if err := links.Client(h1.addr()).Post(t.Context(), "/v1/permit", nil, permit, nil); api.CodeOf(err) != api.CodeInvalid {
 			t.Errorf("a permit in an operator's name: %v", err)
 		}
 		second, _ := gossip.Find(h1.agent.member.Load().pool.Members(), "w2")
-		if err := links.ClientForMember(second).Post(t.Context(), "/v1/lease", nil, api.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
+		if err := links.ClientForMember(second).Post(t.Context(), "/v1/lease", nil, peerapi.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("through another worker: %v", err)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Apps returns the status of all apps.
@@ -34,7 +35,7 @@ func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 // continuously.
 func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
 	list, head, err := c.fetchStatus(ctx, queryOf("app", app, "after", after))
-	return list, head.Get(api.HeaderCursor), err
+	return list, head.Get(wire.HeaderCursor), err
 }
 
 func (c *Client) fetchStatus(ctx context.Context, query url.Values) (list []AppStatus, head http.Header, err error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // BackupPath names a file or a directory in a backup.
@@ -69,7 +70,7 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 		start.RawPath = []byte(start.Path)
 	}
 	var request bytes.Buffer
-	if err := api.WriteJSONFrame(&request, api.FrameStart, start); err != nil {
+	if err := wire.WriteJSONFrame(&request, wire.FrameStart, start); err != nil {
 		return api.Backup{}, err
 	}
 
@@ -83,7 +84,7 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 	defer answer.Close()
 
 	var head api.BackupFilesHead
-	if _, first, err := api.ReadFrame(answer); err != nil || json.Unmarshal(first, &head) != nil {
+	if _, first, err := wire.ReadFrame(answer); err != nil || json.Unmarshal(first, &head) != nil {
 		return api.Backup{}, cmp.Or(ctx.Err(), errors.New("read a backup: the connection broke"))
 	}
 	for _, line := range head.Doubt.Warnings() {
@@ -93,7 +94,7 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 		c.notifyf(NoticeNote, "waiting for the leader, which is busy with other reads of backups")
 	}
 
-	files := &api.CpReader{R: answer}
+	files := &wire.CpReader{R: answer}
 	if err = read(files); err == nil {
 		_, err = io.Copy(io.Discard, files) // the last frame may have an error
 	}

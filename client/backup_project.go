@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 )
 
 // This file backs up and restores a group of apps that were applied together, such as a Compose project. Order matters. A
@@ -190,24 +191,24 @@ func (r *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.B
 	}
 
 	list := slices.DeleteFunc(slices.Clone(all.Backups), func(b api.Backup) bool { return b.Copy != cp.Copy || b.Target != target })
-	series, doubt := api.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), r.req.At)
+	backups, doubt := series.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), r.req.At)
 	switch {
-	case len(series) == 0:
+	case len(backups) == 0:
 		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one",
 			cmp.Or(r.req.App, "project "+r.req.Set), cp.Copy)
 	case len(doubt.Others) == 0 || r.req.Choose == nil:
 		r.Warnings = append(r.Warnings, doubt.Warnings()...)
-		return series, nil
+		return backups, nil
 	}
 
-	last, err := r.req.Choose(series[len(series)-1], doubt)
+	last, err := r.req.Choose(backups[len(backups)-1], doubt)
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(list, last) {
 		return nil, api.Invalidf("restore %s: the chosen backup is not one of this copy", cp.Copy)
 	}
-	return api.LeadingUpTo(list, last), nil
+	return series.LeadingUpTo(list, last), nil
 }
 
 type rankedSeries struct {

@@ -15,8 +15,8 @@ import (
 	"os"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // These aliases name the types in which the agent reports the state of the mesh.
@@ -41,7 +41,7 @@ type Config struct {
 	// Login is the name of a login, as for --login. The default is GANGLION_LOGIN.
 	Login string
 	// Agent is an existing connection to use in place of Addr.
-	Agent *api.Client
+	Agent *wire.Client
 	// Root is a transport to the local socket of any host of the mesh. When the client uses https, Root carries the
 	// requests that no access token permits. Nil: such requests are refused.
 	Root http.RoundTripper
@@ -93,13 +93,13 @@ func New(cfg Config) *Client {
 	return &Client{cfg: cfg, connection: sync.OnceValues(cfg.dial)}
 }
 
-func (c *Client) apiClient() (*api.Client, error) {
+func (c *Client) apiClient() (*wire.Client, error) {
 	conn, err := c.connection()
 	return conn.agent, err
 }
 
 // API returns the connection to the agent, for requests that have no method here.
-func (c *Client) API() (*api.Client, error) { return c.apiClient() }
+func (c *Client) API() (*wire.Client, error) { return c.apiClient() }
 
 // Close closes idle connections. A later call opens a new one.
 func (c *Client) Close() {

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // CopyFrom copies the file or directory at path in a copy to the local path dest, by the rules of
@@ -57,7 +58,7 @@ func (c *Client) download(ctx context.Context, target, path, label string, read 
 	}
 	defer answer.Close()
 	defer c.showProgress("")
-	files := &api.CpReader{R: answer}
+	files := &wire.CpReader{R: answer}
 	if err = read(&readMeter{r: files, show: c.byteProgressFunc(label)}); err == nil {
 		_, err = io.Copy(io.Discard, files)
 	}
@@ -105,14 +106,14 @@ func (c *Client) upload(ctx context.Context, target string, start api.CpStart, l
 	defer answer.Close()
 	defer c.showProgress("")
 
-	ended, frames := make(chan error, 1), &api.CpReader{R: answer}
+	ended, frames := make(chan error, 1), &wire.CpReader{R: answer}
 	go func() {
 		_, err := io.Copy(io.Discard, frames)
 		ended <- err
 		cancel() // stop the upload: the agent stops reading after an error
 	}()
 
-	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.byteProgressFunc(label)}
+	sent := &writeMeter{w: wire.FrameWriter{W: w, Kind: wire.FrameStdin}, show: c.byteProgressFunc(label)}
 	out := bufio.NewWriterSize(sent, 128<<10)
 	skipped, err := pack(ctx, out)
 	if err != nil && !sent.failed {
@@ -121,7 +122,7 @@ func (c *Client) upload(ctx context.Context, target string, start api.CpStart, l
 		return frames.End, c.finishFileCopy(ctx, 0, err)
 	}
 
-	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // if this fails, the agent's answer gives the reason
+	_ = cmp.Or(out.Flush(), wire.WriteFrame(w, wire.FrameStdin, nil), w.Close()) // if this fails, the agent's answer gives the reason
 	err = <-ended
 	return frames.End, c.finishFileCopy(ctx, skipped, err)
 }
@@ -134,7 +135,7 @@ func (c *Client) openCpStream(ctx context.Context, target string, start api.CpSt
 		return nil, err
 	}
 	var first bytes.Buffer
-	if err := api.WriteJSONFrame(&first, api.FrameStart, start); err != nil {
+	if err := wire.WriteJSONFrame(&first, wire.FrameStart, start); err != nil {
 		return nil, err
 	}
 	app, n, _ := strings.Cut(target, "/")

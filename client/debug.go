@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -114,7 +115,7 @@ type hostDebugResult struct {
 
 // askDebugHosts requests the debug files of the hosts concurrently. The returned channel delivers one result per host, even
 // after ctx has ended, and the caller must drain it.
-func askDebugHosts(ctx context.Context, agent *api.Client, hosts []api.DebugHost, cpu time.Duration) <-chan hostDebugResult {
+func askDebugHosts(ctx context.Context, agent *wire.Client, hosts []api.DebugHost, cpu time.Duration) <-chan hostDebugResult {
 	q := url.Values{"cpu": {cpu.String()}, "events": {strconv.Itoa(min(api.MaxDebugEvents, debugEvents/max(len(hosts), 1)))}}
 	parts, slots := make(chan hostDebugResult), make(chan struct{}, debugConcurrency)
 	go func() {

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/load/docker"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -155,16 +156,16 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		}
 	}
 
-	if err := api.CheckDeclared(*in); err != nil {
+	if err := admit.CheckDeclared(*in); err != nil {
 		return err
 	}
-	found, err := api.Warnings(*in, intent.Intents{})
+	found, err := admit.Warnings(*in, intent.Intents{})
 	if err != nil {
 		return err
 	}
 	for _, f := range found {
 		if f.Kind != reflexes.LintUnknown { // do not warn of unknown apps or senses: they may already exist in the mesh
-			c.notifyf(NoticeWarning, "%s", api.WarningText(f))
+			c.notifyf(NoticeWarning, "%s", admit.WarningText(f))
 		}
 	}
 	for _, p := range in.Warnings() {

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 )
 
 // Apply uploads the packages and images of a declaration, and commits it. Call Wait on the result to block until every
@@ -74,7 +75,7 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 	if err := d.Intents.Validate(); err != nil {
 		return nil, api.Invalid(err)
 	}
-	secrets, err := api.UsedSecrets(d.Intents, d.Secrets)
+	secrets, err := admit.UsedSecrets(d.Intents, d.Secrets)
 	if err != nil {
 		return nil, err
 	}

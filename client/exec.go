@@ -7,7 +7,7 @@ import (
 )
 
 // Exec runs a command in the environment of a copy, like kubectl exec. The target is a copy such as "web/2", or an app name
-// to use its first running copy. Input and output are streams of frames (see api.WriteFrame). The first input frame must be
+// to use its first running copy. Input and output are streams of frames (see wire.WriteFrame). The first input frame must be
 // an api.ExecStart.
 func (c *Client) Exec(ctx context.Context, target string, in io.ReadCloser) (io.ReadCloser, error) {
 	agent, err := c.apiClient()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -33,7 +34,7 @@ type streamPosition[T any] interface {
 // follower reads an endless stream over https. After a broken connection it requests the recent past again, and drops the
 // values that it has already yielded.
 type follower[T any] struct {
-	agent    *api.Client
+	agent    *wire.Client
 	notify   func(string)
 	label    string // names the stream in messages
 	path     string

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // remoteClient returns a client of a mesh port that answers the requests with the steps in turn.
@@ -29,7 +30,7 @@ func remoteClient(t *testing.T, steps ...http.HandlerFunc) *Client {
 	t.Cleanup(server.Close)
 	remote := failover.New(failover.Config{Hosts: []failover.Host{{Addr: server.Listener.Addr().String()}}, TLS: &tls.Config{InsecureSkipVerify: true}})
 	c := New(Config{})
-	c.connection = func() (connection, error) { return connection{api.New("https://mesh", remote, "mesh"), remote}, nil }
+	c.connection = func() (connection, error) { return connection{wire.New("https://mesh", remote, "mesh"), remote}, nil }
 	t.Cleanup(c.Close)
 	return c
 }
@@ -44,7 +45,7 @@ func cutOff(text string) http.HandlerFunc {
 }
 
 func refuses(code api.Code) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) { api.WriteError(w, api.Errorf(code, "refused")) }
+	return func(w http.ResponseWriter, _ *http.Request) { wire.WriteError(w, api.Errorf(code, "refused")) }
 }
 
 func TestLogFollowResumesUntilAccessIsDenied(t *testing.T) {
@@ -97,7 +98,7 @@ func TestPushRestartsAfterABrokenConnection(t *testing.T) {
 		status(http.StatusNotFound), func(_ http.ResponseWriter, r *http.Request) {
 			n, _ := io.Copy(io.Discard, r.Body)
 			sent.Store(n)
-		}, func(w http.ResponseWriter, _ *http.Request) { api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{}) })
+		}, func(w http.ResponseWriter, _ *http.Request) { wire.WriteJSON(w, http.StatusOK, api.ArtifactSpread{}) })
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "serve"), []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // LogOptions selects the log output of copies. The zero value selects all past output.
@@ -73,5 +74,5 @@ func (c *Client) listRuns(ctx context.Context, route, target string, limit int) 
 	if isCode(err, api.CodeNotFound) {
 		err = fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", target)
 	}
-	return list, head.Values(api.HeaderMissing), err
+	return list, head.Values(wire.HeaderMissing), err
 }

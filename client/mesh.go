@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Version returns the agent's release and the names of its host and mesh. It works even before the agent has joined a mesh.
@@ -75,17 +76,17 @@ func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState
 }
 
 // Snapshot returns the state of the mesh, without its keys.
-func (c *Client) Snapshot(ctx context.Context) (api.Snapshot, error) {
-	return get[api.Snapshot](ctx, c, "/v1/snapshot", nil)
+func (c *Client) Snapshot(ctx context.Context) (wire.Snapshot, error) {
+	return get[wire.Snapshot](ctx, c, "/v1/snapshot", nil)
 }
 
 // SnapshotKeys returns the keys of the mesh. Only a voter has them.
-func (c *Client) SnapshotKeys(ctx context.Context) (api.Keys, error) {
-	return get[api.Keys](ctx, c, "/v1/snapshot/keys", nil)
+func (c *Client) SnapshotKeys(ctx context.Context) (wire.Keys, error) {
+	return get[wire.Keys](ctx, c, "/v1/snapshot/keys", nil)
 }
 
 // Restore restores the declarations of a snapshot. With req.Check it only returns the changes.
-func (c *Client) Restore(ctx context.Context, req api.RestoreRequest) (api.ApplyResponse, error) {
+func (c *Client) Restore(ctx context.Context, req wire.RestoreRequest) (api.ApplyResponse, error) {
 	if req.Check {
 		return post[api.ApplyResponse](ctx, c, "/v1/restore", nil, req)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
 )
 
@@ -66,7 +67,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b state.Backup, d Declarati
 	}
 	defer dep.Close()
 
-	dep.images.mesh = api.ImagesOf(b.State, b.Seen)
+	dep.images.mesh = admit.ImagesOf(b.State, b.Seen)
 	if err := dep.images.resolveAll(ctx, &dep.decl.Intents); err != nil {
 		return Preview{}, err
 	}
@@ -74,7 +75,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b state.Backup, d Declarati
 		return Preview{}, err
 	}
 
-	in, err := api.CheckIntents(dep.decl.Intents)
+	in, err := admit.CheckIntents(dep.decl.Intents)
 	if err != nil {
 		return Preview{}, err
 	}
@@ -82,13 +83,13 @@ func (c *Client) PlanFromBackup(ctx context.Context, b state.Backup, d Declarati
 		return Preview{}, why
 	}
 
-	change, err := dep.applyRequest(what).WhatIf(b.State.DisambiguateCronDays(in), b.Voters)
+	change, err := admit.WhatIfOf(dep.applyRequest(what), b.State.DisambiguateCronDays(in), b.Voters)
 	if err != nil {
 		return Preview{}, err
 	}
 	var uncompared []string
 	if change.Put != nil {
-		if change.Put.Secrets, uncompared, err = dep.applyRequest(what).PlannedSecrets(b.State, in, nil); err != nil {
+		if change.Put.Secrets, uncompared, err = admit.PlannedSecrets(dep.applyRequest(what), b.State, in, nil); err != nil {
 			return Preview{}, err
 		}
 	}
@@ -98,9 +99,9 @@ func (c *Client) PlanFromBackup(ctx context.Context, b state.Backup, d Declarati
 		return p, p.Err
 	}
 	p.Warnings = append(p.Warnings, uncompared...)
-	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
-	p.Warnings = append(p.Warnings, api.UnknownPlaces(in, b.State)...)
-	p.Warnings = append(p.Warnings, api.LinkWarnings(in, b.State)...)
+	p.Warnings = append(p.Warnings, admit.UnknownLabels(in, b.Seen)...)
+	p.Warnings = append(p.Warnings, admit.UnknownPlaces(in, b.State)...)
+	p.Warnings = append(p.Warnings, admit.LinkWarnings(in, b.State)...)
 
 	if len(p.Refused) > 0 {
 		var lines []string

@@ -13,11 +13,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // connection holds the API client for the agent, and its failover transport if there is one.
 type connection struct {
-	agent  *api.Client
+	agent  *wire.Client
 	remote *failover.Transport // nil for a unix socket, and with Config.Agent
 }
 
@@ -37,7 +38,7 @@ func (cfg Config) dial() (connection, error) {
 	case target.Addr == "" && target.Login == nil && runtime.GOOS != "linux":
 		return connection{}, api.Invalidf("connect agent: agents run only on Linux; run ganglion login HOST --token T, or set GANGLION_ADDR")
 	case !target.Remote():
-		agent, err := api.Dial(cmp.Or(target.Addr, "unix://"+DefaultSocket), nil)
+		agent, err := wire.Dial(cmp.Or(target.Addr, "unix://"+DefaultSocket), nil)
 		return connection{agent: agent}, api.Invalid(err)
 	}
 	remote := failover.Config{Notify: cfg.NotifyHost}
@@ -56,9 +57,9 @@ func (cfg Config) dial() (connection, error) {
 
 	t := failover.New(remote)
 	if cfg.Root != nil {
-		return connection{api.New("https://mesh", failover.RootFallbackTransport{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
+		return connection{wire.New("https://mesh", failover.RootFallbackTransport{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
 	}
-	return connection{api.New("https://mesh", t, target.Addr), t}, nil
+	return connection{wire.New("https://mesh", t, target.Addr), t}, nil
 }
 
 // parseHosts reads https://HOST:PORT, or several with commas between them.

@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // ignoredBody is the type of an answer whose body is discarded.
 type ignoredBody struct{}
 
 // callAgent sends one request, and decodes the answer as a T.
-func callAgent[T any](c *Client, send func(agent *api.Client, into any) error) (T, error) {
+func callAgent[T any](c *Client, send func(agent *wire.Client, into any) error) (T, error) {
 	var answer T
 	agent, err := c.apiClient()
 	if err != nil {
@@ -33,12 +34,12 @@ func callAgent[T any](c *Client, send func(agent *api.Client, into any) error) (
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
-	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Get(ctx, path, query, into) })
+	return callAgent[T](c, func(agent *wire.Client, into any) error { return agent.Get(ctx, path, query, into) })
 }
 
 func getWithHeader[T any](ctx context.Context, c *Client, path string, query url.Values) (T, http.Header, error) {
 	var head http.Header
-	answer, err := callAgent[T](c, func(agent *api.Client, into any) (err error) {
+	answer, err := callAgent[T](c, func(agent *wire.Client, into any) (err error) {
 		head, err = agent.GetWithHeader(ctx, path, query, into)
 		return err
 	})
@@ -46,7 +47,7 @@ func getWithHeader[T any](ctx context.Context, c *Client, path string, query url
 }
 
 func post[T any](ctx context.Context, c *Client, path string, query url.Values, body any) (T, error) {
-	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Post(ctx, path, query, body, into) })
+	return callAgent[T](c, func(agent *wire.Client, into any) error { return agent.Post(ctx, path, query, body, into) })
 }
 
 // postOnce sends a write under a new idempotency key, so that agents can safely retry it.
@@ -55,11 +56,11 @@ func postOnce[T any](ctx context.Context, c *Client, path string, body any) (T, 
 }
 
 func postWithIdempotencyKey[T any](ctx context.Context, c *Client, path, key string, body any) (T, error) {
-	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
+	return callAgent[T](c, func(agent *wire.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
 }
 
 func sendDelete[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return callAgent[T](c, func(agent *api.Client, into any) error { return agent.Delete(ctx, path, into) })
+	return callAgent[T](c, func(agent *wire.Client, into any) error { return agent.Delete(ctx, path, into) })
 }
 
 func errorOnly(_ ignoredBody, err error) error { return err }
@@ -106,7 +107,7 @@ func streamLines[T any](
 	ctx context.Context, c *Client, path string, query url.Values, onMissingHosts func([]string), parse func([]byte) (T, error),
 ) iter.Seq2[T, error] {
 	head := func(h http.Header) {
-		if hosts := h.Values(api.HeaderMissing); onMissingHosts != nil && len(hosts) > 0 {
+		if hosts := h.Values(wire.HeaderMissing); onMissingHosts != nil && len(hosts) > 0 {
 			onMissingHosts(hosts)
 		}
 	}

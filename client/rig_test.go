@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // fakeAgent answers in the caller's goroutine, so it works in virtual time.
@@ -21,9 +21,9 @@ func newFakeAgent() *fakeAgent { return &fakeAgent{ServeMux: http.NewServeMux()}
 func (f *fakeAgent) answer(pattern string, v any) {
 	f.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
 		if err, ok := v.(error); ok {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 		} else {
-			api.WriteJSON(w, http.StatusOK, v)
+			wire.WriteJSON(w, http.StatusOK, v)
 		}
 	})
 }
@@ -38,7 +38,7 @@ func (f *fakeAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (f *fakeAgent) client() *Client {
-	return New(Config{Agent: api.New("http://agent", f, "fake"), Notify: func(n Notice) {
+	return New(Config{Agent: wire.New("http://agent", f, "fake"), Notify: func(n Notice) {
 		if n.Kind != NoticeProgress {
 			f.notes = append(f.notes, n.Text)
 		}

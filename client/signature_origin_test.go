@@ -12,6 +12,7 @@ import (
 	"aead.dev/minisign"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Signatures beside a package's URL are fetched only if the mesh requires them, and by https alone.
@@ -45,7 +46,7 @@ func TestSignaturesAreFetchedBesideAPackageURL(t *testing.T) {
 			var req api.SignatureRequest
 			json.NewDecoder(r.Body).Decode(&req)
 			submitted = append(submitted, req)
-			api.WriteJSON(w, http.StatusOK, api.SignatureResponse{Digest: digest, SignedBy: []string{"release"}})
+			wire.WriteJSON(w, http.StatusOK, api.SignatureResponse{Digest: digest, SignedBy: []string{"release"}})
 		})
 		b := &packageSet{client: agent.client(), urls: map[string]string{digest: address}, origin: web}
 		if err := b.push(t.Context()); err != nil || len(agent.notes) > 0 {

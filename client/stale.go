@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Stale offers reads that also work without a leader, using the state of the reachable hosts. The reads first wait for an
@@ -25,7 +26,7 @@ func (c *Client) Stale() *Stale { return &Stale{client: c} }
 
 func getStale[T any](ctx context.Context, s *Stale, path string, query url.Values) (T, error) {
 	answer, head, err := getWithHeader[T](ctx, s.client, path, s.allowLeaderlessRead(query))
-	if mark := api.LeaderlessIn(head); mark != nil {
+	if mark := wire.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}
 	return answer, err
@@ -43,10 +44,10 @@ func (s *Stale) allowLeaderlessRead(query url.Values) url.Values {
 // Client.StatusAfter, and is empty if no leader has answered.
 func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor string, err error) {
 	list, head, err := s.client.fetchStatus(ctx, s.allowLeaderlessRead(queryOf("app", app)))
-	if mark := api.LeaderlessIn(head); mark != nil {
+	if mark := wire.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}
-	return list, head.Get(api.HeaderCursor), err
+	return list, head.Get(wire.HeaderCursor), err
 }
 
 // Hosts lists the hosts like Client.Hosts, but works even if the mesh has no leader. In that case the result lacks labels,
@@ -74,6 +75,6 @@ func (s *Stale) Declared(ctx context.Context, which Selection) (intent.Intents, 
 
 // Snapshot returns the state of the mesh like Client.Snapshot, but also answers when the mesh has no leader. It fails if no
 // reachable host has that state.
-func (s *Stale) Snapshot(ctx context.Context) (api.Snapshot, error) {
-	return getStale[api.Snapshot](ctx, s, "/v1/snapshot", url.Values{})
+func (s *Stale) Snapshot(ctx context.Context) (wire.Snapshot, error) {
+	return getStale[wire.Snapshot](ctx, s, "/v1/snapshot", url.Values{})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestBackupCopySkipsPipesAndKeepsNonUTF8FileNames(t *testing.T) {
@@ -37,9 +38,9 @@ func TestBackupCopySkipsPipesAndKeepsNonUTF8FileNames(t *testing.T) {
 }
 
 // pauseCopy begins to copy a file out of a backup, and stops reading once the first bytes have arrived.
-func pauseCopy(t *testing.T, h *rig.Host, app, path string) *api.CpReader {
+func pauseCopy(t *testing.T, h *rig.Host, app, path string) *wire.CpReader {
 	var request bytes.Buffer
-	if err := api.WriteJSONFrame(&request, api.FrameStart, api.BackupFilesStart{Backup: api.BackupChoice{Of: app + "/0"}, Path: path}); err != nil {
+	if err := wire.WriteJSONFrame(&request, wire.FrameStart, api.BackupFilesStart{Backup: api.BackupChoice{Of: app + "/0"}, Path: path}); err != nil {
 		t.Fatal(err)
 	}
 	answer, err := h.Client().BackupFiles(t.Context(), app, h.Name, io.NopCloser(&request))
@@ -48,8 +49,8 @@ func pauseCopy(t *testing.T, h *rig.Host, app, path string) *api.CpReader {
 	}
 	t.Cleanup(func() { answer.Close() })
 
-	files := &api.CpReader{R: answer}
-	if _, _, err = api.ReadFrame(answer); err == nil {
+	files := &wire.CpReader{R: answer}
+	if _, _, err = wire.ReadFrame(answer); err == nil {
 		_, err = files.Read(make([]byte, 1))
 	}
 	if err != nil {

@@ -23,7 +23,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func lightName(i int) string { return "light-" + strconv.Itoa(i) }
@@ -36,7 +38,7 @@ type crowd struct {
 	token  trust.Token
 	real   []string // the addresses of the real agents h1, h2 and so on
 	pace   mesh.AdaptiveTiming
-	asked  *api.Client // of the last real agent, which has no vote and is not measured
+	asked  *wire.Client // of the last real agent, which has no vote and is not measured
 	lights []*memberlist.Memberlist
 	leader atomic.Pointer[string] // its mesh address
 	lost   chan struct{}          // cap 1: a request to the leader has failed
@@ -80,7 +82,7 @@ func (c *crowd) joinGroup(ctx context.Context, first int) {
 			id := c.enrol(ctx, first+k)
 			if members[k] = must(c.gossip.member(first+k, id)); first+k == 0 {
 				c.gossip.hub = members[k]
-				c.asked = api.New("https://"+net.JoinHostPort(c.real[len(c.real)-1], "7947"), id.HTTPTransport(), "agent")
+				c.asked = wire.New("https://"+net.JoinHostPort(c.real[len(c.real)-1], "7947"), id.HTTPTransport(), "agent")
 				go c.followLeader(ctx)
 			}
 			h := &lightHost{crowd: c, id: id, transport: id.HTTPTransport(), changed: make(chan struct{}, 1), copies: map[string]lightCopy{}}
@@ -167,7 +169,7 @@ func (h *lightHost) run(ctx context.Context) {
 	for seq := uint64(0); ; {
 		addr := *h.crowd.leader.Load()
 		if conn, err := h.transport.NewClientConn(ctx, "https", addr); err == nil {
-			leader := api.New("https://"+addr, conn, addr)
+			leader := wire.New("https://"+addr, conn, addr)
 			term, cancel := context.WithCancel(ctx)
 			var reads sync.WaitGroup
 			reads.Go(func() { h.watchAssignments(term, leader); cancel() })
@@ -186,7 +188,7 @@ func (h *lightHost) wait() string {
 	return strconv.Itoa(int((15 * h.crowd.pace.Heartbeat()).Seconds()))
 }
 
-func (h *lightHost) watchNames(ctx context.Context, leader *api.Client, at *names.Cursor) {
+func (h *lightHost) watchNames(ctx context.Context, leader *wire.Client, at *names.Cursor) {
 	for {
 		q := url.Values{"journal": {at.Journal}, "version": {strconv.FormatUint(at.Version, 10)}, "patch": {"true"}, "wait": {h.wait()}}
 		if leader.Get(ctx, "/v1/names", q, at) != nil {
@@ -195,7 +197,7 @@ func (h *lightHost) watchNames(ctx context.Context, leader *api.Client, at *name
 	}
 }
 
-func (h *lightHost) watchAssignments(ctx context.Context, leader *api.Client) {
+func (h *lightHost) watchAssignments(ctx context.Context, leader *wire.Client) {
 	for number := func(n uint64) []string { return []string{strconv.FormatUint(n, 10)} }; ; {
 		q := url.Values{"host": {h.id.Peer().Host}, "era": number(h.mark.Era), "index": number(h.mark.Index), "term": number(h.mark.Term), "wait": {h.wait()}}
 		var next *state.HostAssignments
@@ -222,17 +224,17 @@ func (h *lightHost) assign(next state.HostAssignments) {
 	wakeup.Send(h.changed)
 }
 
-func (h *lightHost) survey(seq uint64) api.Report {
+func (h *lightHost) survey(seq uint64) peerapi.Report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := api.Report{
+	r := peerapi.Report{
 		Host: h.id.Peer().Host, Seq: seq, Boot: "boot", SliceIndex: h.mark.Index, Addr: h.crowd.gossip.addr, Labels: map[string]string{"light": "yes"},
 		CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, CanUser: true, Voter: "never", Volumes: true, Kernel: "kernel",
-		Clock: time.Now().UnixMilli(), EveryMS: 2000, Vitals: api.Vitals{CPU: rand.Float64()}, Services: &api.ServicesReport{Mode: api.ServicesKernel},
+		Clock: time.Now().UnixMilli(), EveryMS: 2000, Vitals: api.Vitals{CPU: rand.Float64()}, Services: &peerapi.ServicesReport{Mode: api.ServicesKernel},
 	}
 	for id, c := range h.copies {
 		age := time.Since(c.since) + time.Millisecond
-		r.Copies = append(r.Copies, api.NewCopyReport(id, state.CopyObs{
+		r.Copies = append(r.Copies, peerapi.NewCopyReport(id, state.CopyObs{
 			Version: c.Version, Generation: c.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: age, BestReady: age, Age: age, Pid: 1000, Since: c.since,
 		}))
 		if len(c.Ports) > 0 {
@@ -242,11 +244,11 @@ func (h *lightHost) survey(seq uint64) api.Report {
 	return r
 }
 
-func (h *lightHost) report(ctx context.Context, leader *api.Client, seq *uint64) {
-	var base api.Report
+func (h *lightHost) report(ctx context.Context, leader *wire.Client, seq *uint64) {
+	var base peerapi.Report
 	for made := time.Now(); ; {
 		*seq++
-		var ack api.ReportAck
+		var ack peerapi.ReportAck
 		next, now := h.survey(*seq), time.Now()
 		path, body := "/v1/report", any(next)
 		if base.Seq > 0 {

@@ -7,9 +7,3 @@ type MeshAddress struct {
 	Host    string `json:"host,omitempty"` // the host that holds the address; empty if none does
 	Why     string `json:"why,omitempty"`  // why no host holds it
 }
-
-// AddressReport says why a host cannot hold the address of the ingress.
-type AddressReport struct {
-	Why string `json:"why"`
-	Own bool   `json:"own,omitempty"` // the host already has the address, set up outside ganglion
-}

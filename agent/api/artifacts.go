@@ -1,13 +1,5 @@
 package api
 
-import (
-	"context"
-	"errors"
-	"io"
-	"net/http"
-	"net/url"
-)
-
 // Artifact is one line of GET /v1/artifacts: a package somewhere in the mesh.
 type Artifact struct {
 	Digest string   `json:"digest"`
@@ -17,24 +9,6 @@ type Artifact struct {
 	Apps   []string `json:"apps"`  // apps that use the package in any version that the mesh still keeps
 
 	SignedBy []string `json:"signed_by"` // names of the currently trusted keys that signed it
-}
-
-// LocalArtifact is one line of GET /v1/local/artifacts: a package on one host.
-type LocalArtifact struct {
-	Digest   string `json:"digest"`
-	Name     string `json:"name"`
-	Size     int64  `json:"size"`     // bytes of the package; 0 if only the unpacked files are left
-	Unpacked int64  `json:"unpacked"` // bytes of the unpacked files
-	Pinned   bool   `json:"pinned"`   // a copy, or an app version in the history, needs the package
-}
-
-// ArtifactFetch answers POST /v1/local/artifacts/{digest}/fetch with the state of the
-// fetch.
-type ArtifactFetch struct {
-	Have   bool   `json:"have"`
-	Failed bool   `json:"failed,omitempty"` // the package cannot be fetched as declared
-	Stuck  bool   `json:"stuck,omitempty"`  // the last try failed
-	Why    string `json:"why,omitempty"`
 }
 
 // ArtifactSpread answers POST /v1/artifacts/{digest}/spread with the hosts known to have
@@ -54,91 +28,4 @@ type ArtifactPruned struct {
 	Host  string `json:"host"`
 	Freed int64  `json:"freed"`           // disk space freed, in bytes
 	Error string `json:"error,omitempty"` // error that kept the host from removing some of the unused packages
-}
-
-// HasArtifact asks whether the agent has a package.
-func (c *Client) HasArtifact(ctx context.Context, digest string) (bool, error) {
-	resp, err := c.sendRaw(ctx, http.MethodHead, "/v1/artifacts/"+digest, nil, nil, 0, "")
-	if err != nil {
-		return false, err
-	}
-	resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return true, nil
-	case http.StatusNotFound:
-		return false, nil
-	case http.StatusPreconditionFailed, http.StatusForbidden: // HEAD has no body: get the error's text with a GET
-		return false, c.Get(ctx, "/v1/mesh", nil, nil)
-	}
-	return false, Errorf(CodeInternal, "ask agent %s for package %s: it answered %s", c.addr, digest, resp.Status)
-}
-
-// PutArtifact sends a package of size bytes to the agent. A push that was cut off
-// has changed nothing.
-func (c *Client) PutArtifact(ctx context.Context, digest, name string, body io.Reader, size int64) error {
-	resp, err := c.sendRaw(ctx, http.MethodPut, "/v1/artifacts/"+digest, url.Values{"name": {name}}, io.NopCloser(body), size, "")
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode >= 300 {
-		return readError(resp)
-	}
-	_, err = io.Copy(io.Discard, resp.Body)
-	return err
-}
-
-// ReadArtifact reads a package, or the part that the HTTP range byteRange selects. The
-// caller closes the reader. A missing package is an Error with CodeNotFound.
-func (c *Client) ReadArtifact(ctx context.Context, digest, byteRange string) (io.ReadCloser, error) {
-	resp, err := c.sendRaw(ctx, http.MethodGet, "/v1/artifacts/"+digest, nil, nil, 0, byteRange)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode >= 300 {
-		defer resp.Body.Close()
-		return nil, readError(resp)
-	}
-	if byteRange != "" && resp.StatusCode != http.StatusPartialContent {
-		resp.Body.Close()
-		return nil, Errorf(CodeInternal, "read package %s from agent %s: asked for a part, it sends all", digest, c.addr)
-	}
-	return resp.Body, nil
-}
-
-// sendRaw sends a request whose body or answer is not JSON.
-func (c *Client) sendRaw(ctx context.Context, method, path string, query url.Values, body io.ReadCloser, size int64, byteRange string) (*http.Response, error) {
-	target := c.base + path
-	if len(query) > 0 {
-		target += "?" + query.Encode()
-	}
-	var r io.Reader
-	if body != nil {
-		r = body
-	}
-
-	req, err := http.NewRequestWithContext(ctx, method, target, r)
-	if err != nil {
-		return nil, err
-	}
-	if req.ContentLength = size; body != nil {
-		req.Header.Set("Content-Type", "application/octet-stream")
-	}
-	if byteRange != "" {
-		req.Header.Set("Range", byteRange)
-	}
-
-	resp, err := c.http.Do(req)
-	if err != nil {
-		// Classify the error as that of a read-only request, whatever the method. An interrupted transfer changes nothing,
-		// so the error must not say that the outcome is unknown.
-		err = c.transportError(http.MethodGet, path, err)
-		var known *Error
-		if !errors.As(err, &known) && ctx.Err() != nil {
-			err = ctx.Err()
-		}
-		return nil, err
-	}
-	return resp, nil
 }

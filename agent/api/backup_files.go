@@ -1,10 +1,7 @@
 package api
 
 import (
-	"context"
-	"io"
 	"io/fs"
-	"net/url"
 	"time"
 )
 
@@ -35,9 +32,4 @@ type BackupFile struct {
 	Bytes    int64       `json:"bytes,omitempty"`
 	Modified time.Time   `json:"modified"`
 	RawPath  []byte      `json:"raw_path,omitempty"` // the bytes of a Path that is not UTF-8
-}
-
-// BackupFiles is like Cp, but reads from a backup of an app. in must hold a single frame, a BackupFilesStart.
-func (c *Client) BackupFiles(ctx context.Context, app, leader string, in io.ReadCloser) (io.ReadCloser, error) {
-	return c.exchangeFrames(ctx, "/v1/backup-files/"+url.PathEscape(app)+"/", leader, "", in)
 }

@@ -1,9 +1,12 @@
 package api
 
 import (
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // BackupQuery selects backups. An empty Target or Of matches all backups; an empty Mesh means this mesh.
@@ -86,4 +89,39 @@ type CheckReport struct {
 	Parts   int      `json:"parts,omitempty"`   // how much data was verified: 10 means a tenth of the repository
 	Copies  int      `json:"copies,omitempty"`  // the number of copies whose last backup the check found
 	Removed []Backup `json:"removed,omitempty"` // the backups that the check removed, oldest first
+}
+
+// BackupSkew is how far the clock of a host may be ahead. A backup dated further in the future counts as misdated.
+const BackupSkew = 5 * time.Minute
+
+// BackupDoubt explains why the backup chosen for a restore may be the wrong one. A copy's backups do not always form a
+// single history. A new history, called a series, begins whenever the copy starts with empty data. A series forks when an
+// older backup is restored and the copy writes again. Backups from releases that recorded no lineage count as one more
+// series.
+type BackupDoubt struct {
+	Others []Backup `json:"others,omitempty"` // newest backup of each alternative lineage, oldest first
+	// Forks lists the ids of the alternative backups that share an ancestor with the chosen backup, but have diverged from
+	// it.
+	Forks []string `json:"forks,omitempty"`
+	// MayBeEmpty warns that the chosen backup may contain no real data. The copy started over with an empty volume, and this
+	// is its first backup since, normally taken right after the start. Backups of the copy's previous data also exist.
+	MayBeEmpty bool `json:"may_be_empty,omitempty"`
+}
+
+// Warnings returns one warning for each alternative to the chosen backup, with a hint on how to restore that one instead.
+func (d BackupDoubt) Warnings() (out []string) {
+	for _, b := range d.Others {
+		what := "of other data under the same name"
+		switch {
+		case b.Foreign:
+			what = "by another mesh with the same name"
+		case slices.Contains(d.Forks, b.ID):
+			what = "of a fork, with writes that the chosen backup lacks"
+		case b.Lineage == "":
+			what = "by an earlier release, which may be of other data"
+		}
+		out = append(out, fmt.Sprintf("%s also has backups %s; the last is of %s, and backup restore takes it with --id %s",
+			clip.Text(b.Copy), what, b.Taken.UTC().Format(time.RFC3339), b.ID))
+	}
+	return out
 }

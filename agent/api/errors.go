@@ -1,11 +1,8 @@
 package api
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
@@ -26,15 +23,6 @@ const (
 	CodeDenied   Code = "denied"    // the credential does not allow it
 	CodeInternal Code = "internal"
 )
-
-var httpStatusOf = map[Code]int{
-	CodeInvalid: http.StatusBadRequest, CodeNotYet: http.StatusNotImplemented,
-	CodeRejected: http.StatusConflict, CodeNotFound: http.StatusNotFound,
-	CodeNoLeader: http.StatusServiceUnavailable, CodeUnknown: http.StatusGatewayTimeout,
-	CodeNoMesh: http.StatusPreconditionFailed, CodeDenied: http.StatusForbidden,
-	CodeRemoved:  http.StatusForbidden,
-	CodeInternal: http.StatusInternalServerError,
-}
 
 // Error is an error that crosses the API.
 type Error struct {
@@ -74,51 +62,10 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
-// WriteError answers a request with err.
-func WriteError(w http.ResponseWriter, err error) {
-	answer := &Error{Code: CodeInternal, Message: err.Error()}
-	if e, ok := errors.AsType[*Error](err); ok {
-		*answer = *e
-		answer.Message = err.Error() // includes the text of the errors that wrap e
-	}
-	WriteJSON(w, httpStatusOf[answer.Code], answer)
-}
-
-// WriteJSON answers a request with v.
-func WriteJSON(w http.ResponseWriter, status int, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has gone
-}
-
-// ParseError decodes the body of an error response, and reports whether it holds an Error.
-func ParseError(body []byte) (*Error, bool) {
-	e := &Error{}
-	if json.Unmarshal(body, e) != nil || e.Message == "" {
-		return nil, false
-	}
-	e.backfillFromMessage()
-	return e, true
-}
-
 // NeedsRoot reports whether err denies a request that only root on a host may make.
 func NeedsRoot(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.NeedsRoot
-}
-
-// readError decodes the error in a response.
-func readError(resp *http.Response) error {
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	e, ok := ParseError(body)
-	if !ok {
-		code := CodeInternal
-		if resp.StatusCode == http.StatusNotFound { // an older agent does not know the request
-			code = CodeNotFound
-		}
-		return Errorf(code, "agent answered %s", resp.Status)
-	}
-	return e
 }
 
 // Invalid gives err the code CodeInvalid. It returns nil for nil.

@@ -2,10 +2,7 @@ package api
 
 import (
 	"encoding/json"
-	"maps"
-	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -25,30 +22,6 @@ type Image struct {
 	Digest        string   `json:"digest"`
 	Architectures []string `json:"architectures"`
 	App           string   `json:"app,omitempty"` // the app that runs the image; empty for an image that was pushed under Name
-}
-
-// ImagesOf lists the images of a mesh.
-func ImagesOf(st *state.State, obs state.Observations) Images {
-	out := Images{Architectures: []string{}, Images: []Image{}, For: map[string][]string{}, Hosts: len(st.Hosts())}
-	for _, h := range obs.Hosts {
-		if h.ImageArch != "" && !slices.Contains(out.Architectures, h.ImageArch) {
-			out.Architectures = append(out.Architectures, h.ImageArch)
-		}
-	}
-	slices.Sort(out.Architectures)
-
-	for _, n := range state.ImagesOf(st).Named {
-		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
-		if owner := state.RightsIn(n.Owner, st); owner.Scoped() {
-			out.For[n.Name] = slices.DeleteFunc(slices.Clone(owner.Apps), func(app string) bool { return !owner.Covers(app) })
-		}
-	}
-	for _, a := range st.Apps() {
-		if run := a.Spec.Run; run.Image != "" {
-			out.Images = append(out.Images, Image{Name: run.Image, Digest: run.Digest, Architectures: slices.Sorted(maps.Keys(run.Layers)), App: a.Spec.Name})
-		}
-	}
-	return out
 }
 
 // ImageName is the body of POST /v1/images. The mesh must have the image.

@@ -22,9 +22,3 @@ type HostKeys struct {
 	EarlierRelease  bool      `json:"earlier_release,omitempty"` // the host's release is too old to rotate gossip keys or renew its certificate
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // expiry of the host's certificate; zero until the host reports to the current leader
 }
-
-// KeysReport is the part of a Report about the host's keys.
-type KeysReport struct {
-	GossipStep      uint64 `json:"gossip_step,omitempty"` // the host's step in the rotation of the gossip key; see state.GossipRotation
-	CertificateEnds int64  `json:"certificate_ends"`      // expiry of the host's certificate, in Unix seconds
-}

@@ -1,14 +1,9 @@
 package api
 
 import (
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 )
-
-// HeaderLeaderless marks an answer that was given without a leader. Its value is a Leaderless, as JSON.
-const HeaderLeaderless = "Ganglion-Leaderless"
 
 // The values of ?stale=, with which a read accepts an answer that was given without a leader.
 const (
@@ -100,21 +95,4 @@ func (l Leaderless) Source() string {
 		return fmt.Sprintf("This is what %s and the hosts that it reaches know, at revision %d. It lacks later changes.", l.Host, l.Revision)
 	}
 	return fmt.Sprintf("This is what %s and the hosts that it reaches know, at revision %d. It may lack later changes.", l.Host, l.Revision)
-}
-
-// Mark sets HeaderLeaderless in h to l.
-func (l Leaderless) Mark(h http.Header) {
-	text, _ := json.Marshal(l) // cannot fail: the struct holds only plain values
-	h.Set(HeaderLeaderless, string(text))
-}
-
-// LeaderlessIn decodes HeaderLeaderless. It returns nil if the header is absent, because the leader gave the answer.
-func LeaderlessIn(h http.Header) *Leaderless {
-	text := h.Get(HeaderLeaderless)
-	if text == "" {
-		return nil
-	}
-	l := &Leaderless{}
-	_ = json.Unmarshal([]byte(text), l) // even an unreadable header means that no leader answered
-	return l
 }

@@ -1,9 +1,6 @@
 package api
 
-import (
-	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
-)
+import "github.com/ganglion-mesh/ganglion/consensus/topology"
 
 // QuorumRequest asks for the recovery of a mesh that has lost its quorum.
 type QuorumRequest struct {
@@ -42,16 +39,4 @@ type StrandedCopy struct {
 	// Elsewhere is set if the app may replicate its data by itself, to its other copies or to another app such as a database
 	// standby. Restoring an older state could then overwrite newer data.
 	Elsewhere bool `json:"elsewhere,omitempty"`
-}
-
-// Survey is a host's answer to the host that plans the recovery of a lost quorum.
-type Survey struct {
-	state.Survivor
-	Leads bool `json:"leads,omitempty"`
-	// Server is the id of the host's Raft server, if it has one. Term is that server's term. LogTerm and LogEnd are the
-	// term and the index of its last log entry.
-	Server  string `json:"server,omitempty"`
-	Term    uint64 `json:"term,omitempty"`
-	LogTerm uint64 `json:"log_term,omitempty"`
-	LogEnd  uint64 `json:"log_end,omitempty"`
 }

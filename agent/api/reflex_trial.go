@@ -34,15 +34,6 @@ type Trial struct {
 	Missing []string    `json:"missing,omitempty"` // the hosts that gave no answer
 }
 
-// HostTrialRequest is the body of POST /v1/local/reflexes/try, which the leader sends to each host.
-type HostTrialRequest struct {
-	TrialRequest
-	// NewCommands lets the host run the commands of senses as if the request had been applied. Without it, the host runs
-	// only those that it may run already.
-	NewCommands    bool  `json:"new_commands,omitempty"`
-	SenseTimeoutMS int64 `json:"sense_timeout_ms"` // how long the host waits for the senses
-}
-
 // HostTrial says what rules would do on one host.
 type HostTrial struct {
 	Host  string      `json:"host"`

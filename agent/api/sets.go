@@ -1,7 +1,5 @@
 package api
 
-import "github.com/ganglion-mesh/ganglion/consensus/state"
-
 // DevMesh is the name of the mesh that the command ganglion dev creates.
 const DevMesh = "dev"
 
@@ -24,13 +22,4 @@ type SetApp struct {
 	App     string `json:"app"`
 	Set     string `json:"set,omitempty"`
 	Service string `json:"service,omitempty"`
-}
-
-// SetsIn lists the apps of a state with their sets.
-func SetsIn(state *state.State) Sets {
-	sets := Sets{Apps: []SetApp{}}
-	for _, a := range state.Apps() {
-		sets.Apps = append(sets.Apps, SetApp{App: a.Spec.Name, Set: a.Set, Service: a.Spec.Service})
-	}
-	return sets
 }

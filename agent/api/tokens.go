@@ -3,18 +3,11 @@ package api
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // TTLNever is the TokenRequest.TTL of a token that never expires.
 const TTLNever = "never"
-
-// The lifetimes of tokens whose request has no TTL.
-const (
-	JoinTokenTTL     = 24 * time.Hour
-	OperatorTokenTTL = 90 * 24 * time.Hour
-)
 
 // TokenRequest is the body of POST /v1/tokens.
 type TokenRequest struct {
@@ -77,9 +70,4 @@ type Operator struct {
 	// Withheld maps app names to the reason why access is denied even though the token lists the app. It applies only to
 	// tokens that are restricted to unprivileged apps (TokenRequest.Confined).
 	Withheld map[string]string `json:"withheld,omitempty"`
-}
-
-// OperatorOf describes the holder of an API token: the name, and the rights that the token grants in the given mesh state.
-func OperatorOf(st *state.State, t state.PutToken) Operator {
-	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: state.RightsOf(st, t), Withheld: state.WithheldFrom(t.Terms.Rights, st)}
 }

@@ -3,10 +3,6 @@ package api
 import (
 	"maps"
 	"slices"
-	"time"
-
-	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // Traffic counts the requests that the ingress of one host has answered for a version of an app.
@@ -42,17 +38,6 @@ type CopyTraffic struct {
 
 	Ejections uint64 `json:"ejections,omitempty"` // how often the ingress has ejected the copy
 	Hung      bool   `json:"hung,omitempty"`      // the last ejection was for missing answers, and not for errors
-}
-
-// TrafficOfCopy returns the requests to copy n of an app, summed over all versions in one reading of an ingress. routed
-// reports whether that ingress has a route to the app.
-func TrafficOfCopy(reading []Traffic, app string, n int) (sum CopyTraffic, routed bool) {
-	for _, t := range reading {
-		if t.App == app {
-			sum.Requests, sum.Failed, routed = sum.Requests+t.Copies[n].Requests, sum.Failed+t.Copies[n].Failed, true
-		}
-	}
-	return sum, routed
 }
 
 // Bucket counts the requests that took at most LE seconds.
@@ -158,30 +143,4 @@ func TrafficSince(before, now []Traffic) []Traffic {
 		out[i] = t.since(earlier[[2]string{t.App, t.Version}])
 	}
 	return out
-}
-
-// TrialReport has one host's request and error counts for a new app version. A rollout uses them to decide whether that
-// version is healthy.
-type TrialReport struct {
-	App       string `json:"app"`
-	Started   uint64 `json:"started"`
-	Requests  uint64 `json:"requests"`
-	Errors    uint64 `json:"errors"`
-	CountedMS int64  `json:"counted_ms"`
-	AgeMS     int64  `json:"age_ms"`
-}
-
-// Obs converts the request counts to the form that the leader's rollout logic reads. The argument is the time since the
-// report arrived.
-func (r TrialReport) Obs(age time.Duration) state.TrialObs {
-	return state.TrialObs{
-		Started: r.Started, Requests: r.Requests, Errors: r.Errors,
-		Counted: time.Duration(r.CountedMS) * time.Millisecond, Age: time.Duration(r.AgeMS)*time.Millisecond + age,
-	}
-}
-
-// FailingReport describes a version of an app whose requests mostly fail.
-type FailingReport struct {
-	App string `json:"app"`
-	topology.Failing
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // hostile is text of users that must not become markup or control a terminal.
@@ -114,7 +115,7 @@ func (s *simulation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *simulation) answer(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.Header().Set(api.HeaderCursor, fmt.Sprint(s.version))
+	w.Header().Set(wire.HeaderCursor, fmt.Sprint(s.version))
 	out := json.NewEncoder(w)
 	switch route, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/"), "/"); route {
 	case "version":
@@ -137,7 +138,7 @@ func (s *simulation) answer(w http.ResponseWriter, r *http.Request) {
 	case "apps":
 		var req api.RollbackRequest
 		if strings.HasSuffix(r.URL.Path, "/rollback") && json.NewDecoder(r.Body).Decode(&req) == nil && !req.PartVolumes {
-			api.WriteError(w, &api.Error{Code: api.CodeRejected, Message: "say --yes", Parted: []topology.PartedVolume{{App: "app-0", Path: "/srv/data"}}})
+			wire.WriteError(w, &api.Error{Code: api.CodeRejected, Message: "say --yes", Parted: []topology.PartedVolume{{App: "app-0", Path: "/srv/data"}}})
 			return
 		}
 		s.writes = append(s.writes, r.URL.RequestURI())

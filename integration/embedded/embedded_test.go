@@ -24,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // The file name selects the program, because helper processes inherit no environment.
@@ -93,7 +94,7 @@ func ready(c topology.CopyStatus) bool { return c.Ready }
 type program struct {
 	t      *testing.T
 	path   string
-	client *api.Client
+	client *wire.Client
 }
 
 // start runs the program with three apps: db needs no helper, shop a forwarder, and single a keeper.
@@ -110,7 +111,7 @@ func start(t *testing.T, name string) *program {
 	if err := errors.Join(err, os.Chmod(dir, 0o755), os.WriteFile(p.path, self, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	if p.client, err = api.Dial("unix:"+filepath.Join(dir, "s"), nil); err != nil {
+	if p.client, err = wire.Dial("unix:"+filepath.Join(dir, "s"), nil); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(p.path)

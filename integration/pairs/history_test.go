@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // hosts are those of each world.
@@ -38,7 +39,7 @@ type world interface {
 	pass(time.Duration)
 	note(line string)
 
-	agent(host string) *api.Client // nil: none runs
+	agent(host string) *wire.Client // nil: none runs
 	addr(host string) string
 	dataDir(host string) string
 

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // operations are the commands of users. Most return at their commit, so the next step overlaps their work.
@@ -319,7 +320,7 @@ func (h *history) restoreSnapshot() error {
 	saved, err := state.ReadBackup(bytes.NewReader(h.snapshot))
 	must(h.t, err)
 	return h.command("snapshot restore", func(ctx context.Context, c *client.Client) error {
-		plan, err := c.Restore(ctx, api.RestoreRequest{Restore: saved.State.ToRestoreCommand(), Check: true})
+		plan, err := c.Restore(ctx, wire.RestoreRequest{Restore: saved.State.ToRestoreCommand(), Check: true})
 		if err != nil {
 			return err
 		}
@@ -328,7 +329,7 @@ func (h *history) restoreSnapshot() error {
 				h.permit(permit{kind: anyData, copy: change.Name}, nil)
 			}
 		}
-		return errOf(c.Restore(ctx, api.RestoreRequest{Restore: saved.State.ToRestoreCommand()}))
+		return errOf(c.Restore(ctx, wire.RestoreRequest{Restore: saved.State.ToRestoreCommand()}))
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func (h *history) meshPortOf(host string) string { return net.JoinHostPort(h.world.addr(host), "7947") }
@@ -39,7 +40,7 @@ func (h *history) logInPipeline() {
 }
 
 // pipelineAt returns the pipeline's client of a host.
-func (h *history) pipelineAt(host string) *api.Client {
+func (h *history) pipelineAt(host string) *wire.Client {
 	transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 		conn, err := h.world.dial(ctx, host, addr)
 		if err != nil {
@@ -49,5 +50,5 @@ func (h *history) pipelineAt(host string) *api.Client {
 		return secured, secured.HandshakeContext(ctx)
 	}}
 	h.t.Cleanup(transport.CloseIdleConnections)
-	return api.New("https://"+h.meshPortOf(host), transport, host)
+	return wire.New("https://"+h.meshPortOf(host), transport, host)
 }

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -255,7 +255,7 @@ func (h *history) orders() (lines []string, err error) {
 }
 
 // agentFor returns a user's client, or nil.
-func (h *history) agentFor(by user) *api.Client {
+func (h *history) agentFor(by user) *wire.Client {
 	if by == pipeline {
 		return h.pipelineAt(h.entry())
 	}

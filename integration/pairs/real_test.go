@@ -18,12 +18,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 var onReal = flag.Int("real", 0, "run so many histories on real agents")
@@ -84,7 +84,7 @@ type realWorld struct {
 type realHost struct {
 	*rig.Host
 	disk   *rig.Disk
-	client *api.Client
+	client *wire.Client
 }
 
 func newRealWorld(t *testing.T, binary string) *realWorld {
@@ -195,7 +195,7 @@ func (w *realWorld) dial(ctx context.Context, from, addr string) (net.Conn, erro
 	return w.hosts[from].Dial(ctx, "tcp", addr)
 }
 
-func (w *realWorld) agent(host string) *api.Client {
+func (w *realWorld) agent(host string) *wire.Client {
 	if h := w.hosts[host]; h.Running() {
 		return h.client
 	}

@@ -18,7 +18,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -26,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -161,7 +161,7 @@ func (w *virtualWorld) still(_ string, f func())     { synctest.Wait(); f() }
 func (w *virtualWorld) kill(host string)             { w.mesh.Host(host).Kill() }
 func (w *virtualWorld) cut(f func(a, b string) bool) { w.mesh.CutLinks(f) }
 
-func (w *virtualWorld) agent(host string) *api.Client {
+func (w *virtualWorld) agent(host string) *wire.Client {
 	if h := w.mesh.Host(host); h.Up() {
 		return h.Client
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
@@ -602,8 +603,8 @@ func (h *Host) File(name, content string) string {
 }
 
 // Client is a client of the host's agent.
-func (h *Host) Client() *api.Client {
-	c, err := api.Dial("unix:"+h.Socket(), nil)
+func (h *Host) Client() *wire.Client {
+	c, err := wire.Dial("unix:"+h.Socket(), nil)
 	if err != nil {
 		h.rig.t.Fatal(err)
 	}

@@ -16,10 +16,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent"
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
 	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
@@ -33,11 +34,11 @@ const (
 // Host is a machine of the mesh: a disk, running copies, and an agent while one
 // runs. Its methods belong to the goroutine of the test.
 type Host struct {
-	Name        string
-	Addr        string
-	ClockError  time.Duration // of its wall clock, from the next start on
-	Version     string        // of its agent, from the next start on
-	*api.Client               // of its agent; replaced at each start
+	Name         string
+	Addr         string
+	ClockError   time.Duration // of its wall clock, from the next start on
+	Version      string        // of its agent, from the next start on
+	*wire.Client               // of its agent; replaced at each start
 
 	mesh    *Mesh
 	removed bool   // the test removes it, so its agent ends by itself
@@ -320,10 +321,10 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		cfg.Seams.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
 	}
 	if inspect := h.mesh.cfg.Inspect; inspect != nil {
-		cfg.Seams.Inspect = func(req api.InspectRequest) api.Inspection { return inspect(h.Name, req) }
+		cfg.Seams.Inspect = func(req peerapi.InspectRequest) peerapi.Inspection { return inspect(h.Name, req) }
 	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
-		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }
+		cfg.Seams.Sample = func(req peerapi.SampleRequest) peerapi.Samples { return sample(h.Name, req) }
 	}
 	return cfg
 }
@@ -345,11 +346,11 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // client returns a client that connects to the agent as local root.
-func (h *Host) client() *api.Client { return api.New("http://agent", h.socket(), "unix:"+h.Name) }
+func (h *Host) client() *wire.Client { return wire.New("http://agent", h.socket(), "unix:"+h.Name) }
 
 // ClientWithout returns a connection to the host's agent on which a path is unknown, as it is to an earlier release.
-func (h *Host) ClientWithout(path string) *api.Client {
-	return api.New("http://agent", withoutPath{h.socket(), path}, "unix:"+h.Name)
+func (h *Host) ClientWithout(path string) *wire.Client {
+	return wire.New("http://agent", withoutPath{h.socket(), path}, "unix:"+h.Name)
 }
 
 type withoutPath struct {

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // inProcess returns the Config.RunProgram for a live function, which also gets the host that runs it.
@@ -81,13 +82,13 @@ type queue struct {
 	asked atomic.Int64
 }
 
-func (q *queue) sample(string, api.SampleRequest) api.Samples {
+func (q *queue) sample(string, peerapi.SampleRequest) peerapi.Samples {
 	q.asked.Add(1)
-	got := api.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {{Value: float64(q.jobs.Load())}}}}
+	got := peerapi.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {{Value: float64(q.jobs.Load())}}}}
 	if q.jobs.Load() < 0 {
-		got = api.CopySamples{Failed: map[string]string{"jobs": "status 500"}}
+		got = peerapi.CopySamples{Failed: map[string]string{"jobs": "status 500"}}
 	}
-	return api.Samples{Copies: map[string]api.CopySamples{"queue/0": got}}
+	return peerapi.Samples{Copies: map[string]peerapi.CopySamples{"queue/0": got}}
 }
 
 var queueApps = map[string]int{"queue": 1, "worker": 9}
@@ -237,7 +238,7 @@ func TestAutoscaledAppKeepsItsCountWhileItsMetricIsMissing(t *testing.T) {
 // TestAutoscalingDoesNotScaleDownWhileAMetricsScrapeFails: the program falls back to one copy while its app is too busy for a scrape.
 func TestAutoscalingDoesNotScaleDownWhileAMetricsScrapeFails(t *testing.T) {
 	var q queue
-	sample := func(host string, req api.SampleRequest) api.Samples {
+	sample := func(host string, req peerapi.SampleRequest) peerapi.Samples {
 		s := q.sample(host, req)
 		s.Copies["queue/1"] = s.Copies["queue/0"]
 		return s

@@ -37,6 +37,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -73,9 +74,9 @@ type Config struct {
 	Live map[string]int
 	// RunProgram, Sample, Traffic and Inspect are the agent.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
-	Sample     func(host string, req api.SampleRequest) api.Samples
+	Sample     func(host string, req peerapi.SampleRequest) peerapi.Samples
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
-	Inspect    func(host string, req api.InspectRequest) api.Inspection
+	Inspect    func(host string, req peerapi.InspectRequest) peerapi.Inspection
 	// Routes and DialCopy are such seams too.
 	Routes   func(host string, table proxy.Table)
 	DialCopy func(ctx context.Context, host, port string) (net.Conn, error)

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -30,7 +31,7 @@ func (u *unevenHosts) set(lacking ...string) {
 	u.lacking = lacking
 }
 
-func (u *unevenHosts) inspect(host string, req api.InspectRequest) api.Inspection {
+func (u *unevenHosts) inspect(host string, req peerapi.InspectRequest) peerapi.Inspection {
 	Sleep(time.Second) // a leader that does not wait for the answer has time to move a copy
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -38,7 +39,7 @@ func (u *unevenHosts) inspect(host string, req api.InspectRequest) api.Inspectio
 	if slices.Contains(u.lacking, host) {
 		lacks = slices.Repeat([]state.Lack{state.LacksProgram}, len(lacks))
 	}
-	return api.Inspection{Lacks: lacks}
+	return peerapi.Inspection{Lacks: lacks}
 }
 
 // movingApps returns the declarations for each way in which a copy moves. The app worker is the one to move.

@@ -8,11 +8,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Login makes an operator's token with the rights of req, logs in with it at a host that is up, and returns the
 // operator's connection to that host.
-func (m *Mesh) Login(req api.TokenRequest) *api.Client {
+func (m *Mesh) Login(req api.TokenRequest) *wire.Client {
 	m.t.Helper()
 	var made api.Token
 	req.Role = trust.RoleOperator
@@ -32,5 +33,5 @@ func (m *Mesh) Login(req api.TokenRequest) *api.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return network.Dial(ctx, addr) }
 	transport := &http.Transport{DialContext: dial, TLSClientConfig: id.ClientTLS(trust.ALPNH2), ForceAttemptHTTP2: true}
 	m.t.Cleanup(transport.CloseIdleConnections)
-	return api.New("https://"+addr, transport, addr)
+	return wire.New("https://"+addr, transport, addr)
 }

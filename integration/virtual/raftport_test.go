@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // dialMesh opens a connection to the mesh port of a host, with the stored identity of another.
@@ -36,7 +36,7 @@ func TestReplacedServerLosesItsRaftConnections(t *testing.T) {
 			id, _ := os.ReadFile(filepath.Join(h.dataDir(), "raft/raft/server-id"))
 			return strings.TrimSpace(string(id))
 		}
-		var k api.Keys
+		var k wire.Keys
 		if err := leader.Get(t.Context(), "/v1/snapshot/keys", nil, &k); err != nil {
 			t.Fatal(err)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // decided lists the kinds of events that are published from the outbox.
@@ -40,7 +41,7 @@ func tellings(t *testing.T, m *Mesh) telling {
 	out := telling{told: map[string]events.Event{}}
 	seqs := map[string]uint64{}
 	var missing []string
-	head := func(h http.Header) { missing = h.Values(api.HeaderMissing) }
+	head := func(h http.Header) { missing = h.Values(wire.HeaderMissing) }
 
 	err := m.Up()[0].StreamWithHeader(t.Context(), "/v1/events", url.Values{"since": {"24h"}}, head, func(line []byte) bool {
 		e, err := events.Parse(line)

@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestHarnessFailsATestThatWritesToTheAPIWhilePolling(t *testing.T) {
 	Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
 		failures := 0
 		off := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("off") }}
-		c := api.New("http://agent", writeGuard{off, func(string, ...any) { failures++ }}, "none")
+		c := wire.New("http://agent", writeGuard{off, func(string, ...any) { failures++ }}, "none")
 		for path, want := range map[string]int{"/v1/apply": 3, "/v1/plan": 0} {
 			failures = 0
 			send := func() error {

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
 	"github.com/ganglion-mesh/ganglion/internal/live/sandbox"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
@@ -74,7 +74,7 @@ func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
 			b.Fatal(err)
 		}
 		record := decide.ProgramRun{View: decide.Restrict(view, out.Reads), Output: out}
-		in, err := api.CheckIntents(out.Intents)
+		in, err := admit.CheckIntents(out.Intents)
 		v := new(decide.ChangeLimiter).FilterChanges(decide.ChangeRequest{State: w.State, Obs: obs, Program: program, Intents: in, Run: record}, begun)
 		if err != nil || v.Put == nil || v.Put.Intents.Apps[0].Copies() != hosts || decide.Hash(record.View) == "" || record.Encode() == nil {
 			b.Fatalf("%+v, %v", v, err)

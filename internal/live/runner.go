@@ -27,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // Config configures a Runner. Every field but Run is required.
@@ -286,7 +287,7 @@ func (r *Runner) HasData(state *state.State) func(app string) bool {
 }
 
 func (r *Runner) newCollector() *samples.Collector {
-	return samples.NewCollector(func(ctx context.Context, host string, req api.SampleRequest) (answer api.Samples, err error) {
+	return samples.NewCollector(func(ctx context.Context, host string, req peerapi.SampleRequest) (answer peerapi.Samples, err error) {
 		members := r.cfg.Mesh.Pool.Members()
 		i, ok := slices.BinarySearchFunc(members, host, func(m gossip.Member, name string) int { return strings.Compare(m.Name, name) })
 		if !ok {

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
@@ -186,7 +187,7 @@ func operatorOf(state *state.State, p state.Program) (api.Operator, error) {
 		return api.Operator{Rights: topology.Rights{Can: topology.CanWrite}}, nil
 	}
 	if t, ok := state.Token(p.Token); ok && t.IsOperatorToken() && !t.Expired(time.Now()) {
-		return api.OperatorOf(state, t), nil
+		return admit.OperatorOf(state, t), nil
 	}
 	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }
@@ -261,7 +262,7 @@ func (w *programWorker) runOnce(ctx context.Context, p state.Program, view inten
 		}
 		in, err := decide.ResolvePinnedDigests(out.Intents, p.Pins, func(digest string) (image.Image, error) { return w.cachedImage(ctx, digest) })
 		if err == nil {
-			in, err = api.CheckIntents(in)
+			in, err = admit.CheckIntents(in)
 		}
 		if err != nil {
 			return fmt.Errorf("its output is invalid: %w", err)
@@ -410,7 +411,7 @@ func (w *programWorker) checkAndCommit(ctx context.Context, st *state.State, op 
 		}
 	}
 
-	if put.Far, err = api.Far(put.Intents); err != nil {
+	if put.Far, err = admit.Far(put.Intents); err != nil {
 		return &refusedError{err}
 	}
 	if why := state.CheckDependencies(st, put); why != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/units"
 )
@@ -130,7 +131,7 @@ func (l Loader) readYAML(path string) (intent.Intents, error) {
 
 // parseHCL calls read with HCL options that hold the variables and a validator for reflexes.
 func (l Loader) parseHCL(read func(hcl.Options) (intent.Intents, error)) (intent.Intents, error) {
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return intent.Intents{}, err
 	}

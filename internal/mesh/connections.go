@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Dialer opens TCP connections to other hosts.
@@ -138,13 +138,13 @@ func (c *HostConnections) handshakeWith(ctx context.Context, addr string) (tls.C
 
 // Client returns an API client for the agent whose mesh port is at addr. Its requests fail if that host is a worker. To
 // reach a worker, use Links.ClientForMember.
-func (c *HostConnections) Client(addr string) *api.Client {
-	return api.New("https://"+addr, c.HTTP, addr)
+func (c *HostConnections) Client(addr string) *wire.Client {
+	return wire.New("https://"+addr, c.HTTP, addr)
 }
 
 // BulkClient is like Client, for large transfers that are not urgent.
-func (c *HostConnections) BulkClient(addr string) *api.Client {
-	return api.New("https://"+addr, c.Bulk, addr)
+func (c *HostConnections) BulkClient(addr string) *wire.Client {
+	return wire.New("https://"+addr, c.Bulk, addr)
 }
 
 // Close closes the idle connections. Links stays usable.

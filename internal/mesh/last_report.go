@@ -3,13 +3,13 @@ package mesh
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // LastReport is the last report of a host, with its age. The report is unexported, so that each reader must choose between
 // Current, which may have no answer, and LastKnown. The zero value is a host that has not reported.
 type LastReport struct {
-	report        api.Report
+	report        peerapi.Report
 	known         bool
 	normalizedAge time.Duration
 
@@ -19,18 +19,18 @@ type LastReport struct {
 
 // NewLastReport wraps a host's report with its age. The normalized age is corrected for the host's report interval, and
 // decides whether the report is still current.
-func NewLastReport(r api.Report, age, normalizedAge time.Duration) LastReport {
+func NewLastReport(r peerapi.Report, age, normalizedAge time.Duration) LastReport {
 	return LastReport{report: r, known: true, normalizedAge: normalizedAge, Age: age}
 }
 
 // Current returns the report if it is recent enough to describe the host now. Otherwise it returns an empty one and false.
-func (r LastReport) Current() (api.Report, bool) {
+func (r LastReport) Current() (peerapi.Report, bool) {
 	if !r.known || !IsReportRecent(r.normalizedAge) {
-		return api.Report{}, false
+		return peerapi.Report{}, false
 	}
 	return r.report, true
 }
 
 // LastKnown returns the report whatever its age. Use it for facts that stay true while a host is silent, such as its
 // address, its settings and the data on its disk. It does not prove that a copy is ready or that a trouble is resolved.
-func (r LastReport) LastKnown() (api.Report, bool) { return r.report, r.known }
+func (r LastReport) LastKnown() (peerapi.Report, bool) { return r.report, r.known }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // PermitWithinBudget authorizes one automatic action under the mesh's rate limit. It obtains a token through the first callback, and
@@ -13,21 +14,21 @@ import (
 // Normally the leader runs this function, to serve POST /v1/permit. A leader of the oldest release lacks that route. The
 // requesting host then runs the function itself, with callbacks that call that leader's older routes.
 func PermitWithinBudget(
-	req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error,
-) (api.Permit, error) {
+	req peerapi.PermitRequest, requestTokens func(peerapi.LoanRequest) (peerapi.LoanResponse, error), commitAction func(a peerapi.ActRequest, key string) error,
+) (peerapi.Permit, error) {
 	a := req.Action
-	grant, err := requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []state.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
+	grant, err := requestTokens(peerapi.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []state.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
 	if err != nil {
-		return api.Permit{}, err
+		return peerapi.Permit{}, err
 	}
 	if grant.Tokens == 0 {
-		return api.Permit{Denied: cmp.Or(grant.Why, "the leader has no token"), Hosts: grant.Hosts}, nil
+		return peerapi.Permit{Denied: cmp.Or(grant.Why, "the leader has no token"), Hosts: grant.Hosts}, nil
 	}
 
-	permit := api.Permit{ValidMS: grant.TimeMS, Hosts: grant.Hosts}
+	permit := peerapi.Permit{ValidMS: grant.TimeMS, Hosts: grant.Hosts}
 	// An action that the host performs itself normally needs no Raft entry. The exception is a rule in a staged rollout,
 	// where the log must show whether the action came before the rollout ended.
-	if a.Op == api.ActNote && a.Stage == 0 {
+	if a.Op == peerapi.ActNote && a.Stage == 0 {
 		return permit, nil
 	}
 
@@ -36,9 +37,9 @@ func PermitWithinBudget(
 		return permit, nil
 	}
 	if Refused(err) { // give the token back; if that call fails, the token is freed when it expires
-		_, _ = requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Settled: []api.SettledLoan{{ID: grant.ID}}})
+		_, _ = requestTokens(peerapi.LoanRequest{Host: a.Host, Boot: req.Boot, Settled: []peerapi.SettledLoan{{ID: grant.ID}}})
 	}
-	return api.Permit{}, err
+	return peerapi.Permit{}, err
 }
 
 // Refused reports whether err is a final answer, after which nothing was changed.

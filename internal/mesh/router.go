@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // LeaderTimeout is how long a request waits for a leader before it fails with
@@ -53,11 +53,11 @@ func (r *Router) LeaderFromGossip() (addr string, term uint64) {
 
 // Client returns the API client for sending host reports and long polls to addr, and the timeout to use for a long poll. If
 // gossip says that addr is the leader, the client uses the dedicated connection to the leader.
-func (r *Router) Client(addr string) (c *api.Client, longPollTimeout time.Duration) {
+func (r *Router) Client(addr string) (c *wire.Client, longPollTimeout time.Duration) {
 	if leader, _ := r.LeaderFromGossip(); addr != leader {
 		return r.connections.Client(addr), AssignmentsWait
 	}
-	return api.New("https://"+addr, r.uplink, addr), r.Contact.LongPollTimeout()
+	return wire.New("https://"+addr, r.uplink, addr), r.Contact.LongPollTimeout()
 }
 
 // Read does a blocking read of path. It tries each of VoterAddrs until one answers.

@@ -10,10 +10,10 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // IsWorker reports whether a member claims in its gossip tags to be a worker. A false claim is caught on connecting: a
@@ -44,8 +44,8 @@ func SubscribedEventPatterns(assigned state.HostAssignments) (patterns []string)
 
 // ClientForMember returns an API client for the host m. Unlike Client, it also connects to workers. Use it only for requests about that
 // host.
-func (c *HostConnections) ClientForMember(m gossip.Member) *api.Client {
-	return api.New("https://"+m.Tags[TagMesh], c.TransportFor(m), m.Tags[TagMesh])
+func (c *HostConnections) ClientForMember(m gossip.Member) *wire.Client {
+	return wire.New("https://"+m.Tags[TagMesh], c.TransportFor(m), m.Tags[TagMesh])
 }
 
 // TransportFor returns the HTTP transport for requests to the host m, which may be a worker.

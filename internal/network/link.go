@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
@@ -40,7 +41,7 @@ type overlayLink struct {
 	appliedAt   time.Time // when the link was last configured; if zero, the next Manager.reconcileServices configures it
 	rangeUsable bool      // the copies' address range conflicts with nothing on this host
 	generation  uint64    // generation of the WireGuard key in applied.Key
-	status      atomic.Pointer[api.LinkReport]
+	status      atomic.Pointer[peerapi.LinkReport]
 }
 
 func newOverlayLink(cfg Config) *overlayLink {
@@ -53,8 +54,8 @@ func newOverlayLink(cfg Config) *overlayLink {
 
 // idleStatus returns the status to report while no app needs the overlay network. If setup is certain to fail on this host,
 // the status already gives the reason. Users are then warned even when they deploy the first app that needs the overlay.
-func (l *overlayLink) idleStatus() api.LinkReport {
-	status, last := api.LinkReport{Idle: true}, l.status.Load()
+func (l *overlayLink) idleStatus() peerapi.LinkReport {
+	status, last := peerapi.LinkReport{Idle: true}, l.status.Load()
 	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
 		status.Why = "its /proc/sys/net is read-only"
 	}
@@ -62,9 +63,9 @@ func (l *overlayLink) idleStatus() api.LinkReport {
 }
 
 // report returns the status of the overlay link. It is empty unless this host uses nftables for service addresses.
-func (l *overlayLink) report(mode string) api.LinkReport {
+func (l *overlayLink) report(mode string) peerapi.LinkReport {
 	if mode != api.ServicesKernel {
-		return api.LinkReport{}
+		return peerapi.LinkReport{}
 	}
 	return *l.status.Load()
 }
@@ -90,7 +91,7 @@ func (l *overlayLink) ensureNetwork(s *servicesSnapshot, usesNftables bool) *nam
 	return s.table.Network
 }
 
-func (l *overlayLink) apply(c *link.Config) api.LinkReport {
+func (l *overlayLink) apply(c *link.Config) peerapi.LinkReport {
 	n, realHost := c.Network, l.cfg.Host.Mode != ModeSimulated
 	if n == nil {
 		l.uninstall()
@@ -98,7 +99,7 @@ func (l *overlayLink) apply(c *link.Config) api.LinkReport {
 		return l.idleStatus()
 	}
 
-	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !realHost}
+	status := peerapi.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !realHost}
 	// Check for WireGuard support only when needed. On a kernel without it, every check runs modprobe.
 	if !status.WireGuard && (n.Link == state.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()

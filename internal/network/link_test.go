@@ -13,10 +13,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // startLink returns the report of a new agent of h1, after a table with n.
-func startLink(dir string, n names.Network) api.LinkReport {
+func startLink(dir string, n names.Network) peerapi.LinkReport {
 	log := slog.New(slog.DiscardHandler)
 	l := newOverlayLink(Config{Host: HostSettings{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewHostWarnings(log, nil), Logger: log})
 	l.ensureNetwork(&servicesSnapshot{
@@ -82,7 +83,7 @@ func TestTunnelProbeWarnings(t *testing.T) {
 	} {
 		o := probeOutcome{
 			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, behindNAT: c.seen != own,
-			sent: api.TryLinkResponse{MTU: 1420, Caller: c.seen}, arrived: c.arrived,
+			sent: peerapi.TryLinkResponse{MTU: 1420, Caller: c.seen}, arrived: c.arrived,
 		}
 		if got := o.describeFault(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %q", c, got)

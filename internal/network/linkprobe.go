@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // probeArrivalTimeout is how long the datagrams of a link probe may take to arrive.
@@ -120,7 +121,7 @@ func (p *linkProbe) probe(ctx context.Context, s *servicesSnapshot, peers []stri
 		o := probeOutcome{peer: name, port: s.view.Network.Port, link: s.view.Network.Link, advertised: s.view.Self.Addr}
 		peer, _ := gossip.Find(p.checker.mesh.Pool.Members(), name)
 		stepCtx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
-		err = p.checker.mesh.Links.ClientForMember(peer).Post(stepCtx, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: varySizes}, &o.sent)
+		err = p.checker.mesh.Links.ClientForMember(peer).Post(stepCtx, "/v1/try/link", nil, peerapi.TryLinkRequest{Nonce: l.Nonce, Ladder: varySizes}, &o.sent)
 		if cancel(); err != nil {
 			continue
 		}
@@ -149,7 +150,7 @@ type probeOutcome struct {
 	port       int
 	advertised netip.Addr // the address that this host advertises
 	behindNAT  bool       // the peer sees this host at an address that this host does not have
-	sent       api.TryLinkResponse
+	sent       peerapi.TryLinkResponse
 	arrived    link.ProbeResult
 }
 
@@ -188,7 +189,7 @@ func (o probeOutcome) describeFault(firewallAdvice func() string) string {
 
 // TryLink sends test datagrams to the named host, which has requested them to test its overlay link. It returns the link's
 // MTU.
-func (m *Manager) TryLink(host string, req api.TryLinkRequest) (mtu int, err error) {
+func (m *Manager) TryLink(host string, req peerapi.TryLinkRequest) (mtu int, err error) {
 	s, _ := m.cfg.Directory.watch()
 	n := s.view.Network
 	if peer, _ := n.Peer(host); n != nil && n.Linked(peer) && s.mode == api.ServicesKernel && m.cfg.Host.Mode != ModeSimulated {

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
@@ -255,9 +256,9 @@ func observeHosts(pool *gossip.Pool) (map[string]netip.Addr, func(host string) b
 
 // Report returns the services section of this host's report to the leader. Its arguments are the result of
 // copies.Manager.ReportsWithIndex.
-func (m *Manager) Report(running []copies.CopyReport, index uint64) *api.ServicesReport {
+func (m *Manager) Report(running []copies.CopyReport, index uint64) *peerapi.ServicesReport {
 	s, _ := m.cfg.Directory.watch()
-	return &api.ServicesReport{
+	return &peerapi.ServicesReport{
 		Mode: s.mode, Why: s.modeReason, Ready: m.localCopies.readyCopies(running, index), Link: m.link.report(s.mode),
 		Paths: m.paths.reports(), Unreached: s.unreached,
 	}

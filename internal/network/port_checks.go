@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -120,9 +121,9 @@ func (c *portChecker) checkPorts(ctx context.Context, ports []int) error {
 }
 
 // probeFromOtherHost asks another host to connect to the given ports here, and returns the result for each. It picks the
-// live host that follows this one alphabetically. At most api.MaxTried ports are tested.
+// live host that follows this one alphabetically. At most peerapi.MaxTried ports are tested.
 func (c *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
-	ports = ports[:min(len(ports), api.MaxTried)]
+	ports = ports[:min(len(ports), peerapi.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(c.mesh.Pool.Members()), func(m gossip.Member) bool {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
 		return m.Name == c.mesh.Self.Name || m.Status != gossip.StatusAlive || level < state.ServiceLevel
@@ -134,7 +135,7 @@ func (c *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[
 		peer := peers[(next+i)%len(peers)]
 		var outcomes []string
 		requestCtx, cancel := context.WithTimeout(ctx, mesh.TryTimeout+time.Second)
-		err = c.mesh.Links.ClientForMember(peer).Post(requestCtx, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
+		err = c.mesh.Links.ClientForMember(peer).Post(requestCtx, "/v1/try", nil, peerapi.TryRequest{Ports: ports}, &outcomes)
 		cancel()
 		if err == nil {
 			found := map[int]api.PortReach{}
@@ -204,7 +205,7 @@ func (c *portChecker) checkApp(ctx context.Context, app string) map[string]map[s
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: "a copy with its own network is not tried; ganglion hosts reports a closed link"}
 			case r.Outcome == api.ReachOpen && port.Port().TCP() && !l.Own.IsValid():
 			case confined:
-				r = api.PortReach{Outcome: api.ReachLoopback, Why: api.LoopbackRemedyOf(l, name)}
+				r = api.PortReach{Outcome: api.ReachLoopback, Why: peerapi.LoopbackRemedyOf(l, name)}
 			case !port.Port().TCP():
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: "UDP is not tried"}
 			case r.Outcome == "":

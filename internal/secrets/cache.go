@@ -14,12 +14,12 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // CacheConfig configures a Cache.
@@ -30,7 +30,7 @@ type CacheConfig struct {
 	// HasOutput reports whether the host keeps output of an app.
 	HasOutput func(app string) bool
 	// Fetch asks the voters for values. It may return only some of them.
-	Fetch  func(ctx context.Context, wanted []state.SecretRef) ([]api.SecretValue, error)
+	Fetch  func(ctx context.Context, wanted []state.SecretRef) ([]peerapi.SecretValue, error)
 	Logger *slog.Logger
 }
 
@@ -174,7 +174,7 @@ func (c *Cache) Run(ctx context.Context) error {
 // that a copy that has started can start again after a power cut without reaching a voter. A failed save does not hold the
 // copies back.
 func (c *Cache) update(ctx context.Context) (err error) {
-	var got []api.SecretValue
+	var got []peerapi.SecretValue
 	if missing := c.missingValues(); len(missing) > 0 {
 		got, err = c.cfg.Fetch(ctx, missing)
 	}
@@ -198,7 +198,7 @@ func (c *Cache) missingValues() []state.SecretRef {
 	return slices.DeleteFunc(slices.Clone(c.wanted), func(ref state.SecretRef) bool { return c.values[ref] != nil })
 }
 
-func (c *Cache) storeFetched(got []api.SecretValue) {
+func (c *Cache) storeFetched(got []peerapi.SecretValue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, v := range got {

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -68,12 +68,12 @@ func TestKeysSurviveOneDamagedFile(t *testing.T) {
 // voters serve the values by id. An unknown id is lost.
 type voters map[string]string
 
-func (v voters) fetch(_ context.Context, wanted []state.SecretRef) (out []api.SecretValue, _ error) {
+func (v voters) fetch(_ context.Context, wanted []state.SecretRef) (out []peerapi.SecretValue, _ error) {
 	if v == nil {
 		return nil, errors.New("no voter answers")
 	}
 	for _, ref := range wanted {
-		out = append(out, api.SecretValue{SecretRef: ref, Value: []byte(v[ref.ID]), Lost: v[ref.ID] == ""})
+		out = append(out, peerapi.SecretValue{SecretRef: ref, Value: []byte(v[ref.ID]), Lost: v[ref.ID] == ""})
 	}
 	return out, nil
 }

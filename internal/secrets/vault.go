@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // VaultConfig configures a Vault.
@@ -100,7 +101,7 @@ func (v *Vault) Reseal(s Sealer, saved [][]byte) state.Reseal {
 
 // Values decrypts the requested secrets for a host. It returns only secrets that the host's copies use, and omits any that
 // this voter cannot provide yet.
-func (v *Vault) Values(ctx context.Context, host string, wanted []state.SecretRef) ([]api.SecretValue, error) {
+func (v *Vault) Values(ctx context.Context, host string, wanted []state.SecretRef) ([]peerapi.SecretValue, error) {
 	node := v.cfg.Mesh.Raft.Node()
 	if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read secrets at %s: it is not a voter in contact with the leader", v.cfg.Mesh.Self.Name)
@@ -110,7 +111,7 @@ func (v *Vault) Values(ctx context.Context, host string, wanted []state.SecretRe
 	all := state.SecretsOf(st)
 	fetchErr := v.Fetch(ctx, all.Keys())
 
-	out := []api.SecretValue{}
+	out := []peerapi.SecretValue{}
 	for _, ref := range state.AssignedSecrets(st, host) {
 		if !slices.Contains(wanted, ref) {
 			continue
@@ -121,7 +122,7 @@ func (v *Vault) Values(ctx context.Context, host string, wanted []state.SecretRe
 			continue // a voter that did not answer may have the key
 		}
 		value, err := k.open(ref.Name, ref.Version, stored.Sealed)
-		out = append(out, api.SecretValue{SecretRef: ref, Value: value, Lost: err != nil})
+		out = append(out, peerapi.SecretValue{SecretRef: ref, Value: value, Lost: err != nil})
 	}
 	return out, nil
 }

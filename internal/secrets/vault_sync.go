@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // askTimeout bounds one request to another host.
@@ -106,9 +107,9 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 	if err != nil {
 		return fmt.Errorf("fetch a key of secrets: %w", err)
 	}
-	req := api.SecretKeysRequest{IDs: missing, Server: m.Raft.ServerID(), Proof: proof}
+	req := peerapi.SecretKeysRequest{IDs: missing, Server: m.Raft.ServerID(), Proof: proof}
 	err = errors.Join(askAll(ctx, v.otherServers(), func() bool { return len(v.keys.missingIDs(ids)) == 0 }, func(ctx context.Context, p consensus.Peer) error {
-		var got api.SecretKeys
+		var got peerapi.SecretKeys
 		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys", nil, req, &got)
 		for _, k := range got.Keys {
 			if err == nil && slices.Contains(missing, key(k).id()) {
@@ -135,13 +136,13 @@ const keysPurpose = "secret keys"
 // must name a server in the Raft configuration. It must also be signed with the mesh's CA key, which only Raft servers hold.
 // That second check is needed because old-style server IDs are not tied to a host, so anyone could name one. hostID must
 // come from the requester's certificate.
-func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
+func (v *Vault) Share(hostID string, req peerapi.SecretKeysRequest) (peerapi.SecretKeys, error) {
 	listed := slices.ContainsFunc(v.otherServers(), func(p consensus.Peer) bool { return p.ID == req.Server })
 	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
 		v.cfg.Mesh.Self.Identity.VerifyCASignature(keysPurpose, []byte(hostID), req.Proof) != nil {
-		return api.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
+		return peerapi.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
 	}
-	return api.SecretKeys{Keys: keyBytes(v.keysWithIDs(req.IDs))}, nil
+	return peerapi.SecretKeys{Keys: keyBytes(v.keysWithIDs(req.IDs))}, nil
 }
 
 // askAll sends a request to all peers concurrently, and returns their errors. After each reply it calls isDone, and cancels
@@ -169,7 +170,7 @@ func (v *Vault) replicateKey(ctx context.Context, id string) error {
 	acks := make(chan struct{}, len(voters))
 	enough := func() bool { return 2*(len(acks)+1) > len(voters)+1 }
 	errs := askAll(ctx, voters, enough, func(ctx context.Context, p consensus.Peer) error {
-		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{IDs: []string{id}}, nil)
+		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys/fetch", nil, peerapi.FetchSecretKeys{IDs: []string{id}}, nil)
 		if err == nil {
 			acks <- struct{}{}
 		}
@@ -192,7 +193,7 @@ func (v *Vault) deleteKeysOnceReplicated(ctx context.Context) error {
 	}
 	m := v.cfg.Mesh
 	err := m.Router.TryEachVoter(ctx, askTimeout, func(ctx context.Context, addr string) (bool, error) {
-		err := m.Links.Client(addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{}, nil)
+		err := m.Links.Client(addr).Post(ctx, "/v1/secret-keys/fetch", nil, peerapi.FetchSecretKeys{}, nil)
 		return err == nil, err
 	})
 	if err != nil || m.Raft.Node() != nil {

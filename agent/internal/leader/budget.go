@@ -6,12 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // actionBudget enforces the action budget (S7), a rate limit on mesh-wide automatic actions. Each action needs one token
@@ -42,7 +42,7 @@ func (b *actionBudget) expiredTokenGrants(state *state.State) []uint64 {
 
 // grantTokens handles a host's request for rate-limit tokens, which it needs for mesh-wide automatic actions. It first records
 // how much of its earlier grants the host has used. Then it grants the new tokens, if enough are available.
-func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
+func (b *actionBudget) grantTokens(ctx context.Context, req peerapi.LoanRequest) (resp peerapi.LoanResponse, err error) {
 	node := b.raft.Node()
 	if node == nil {
 		return resp, &consensus.NotLeaderError{}

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func TestClockSkewIsJudgedAgainstTheMajority(t *testing.T) {
@@ -27,9 +27,9 @@ func TestClockSkewIsJudgedAgainstTheMajority(t *testing.T) {
 		o := newHostReports(paceOf(5))
 		leader := now.Add(c.leader)
 		for i, off := range c.off {
-			o.store(api.Report{Host: string(rune('a' + i)), Boot: "b", Seq: 1, Clock: now.Add(off).UnixMilli()}, leader)
+			o.store(peerapi.Report{Host: string(rune('a' + i)), Boot: "b", Seq: 1, Clock: now.Add(off).UnixMilli()}, leader)
 		}
-		o.store(api.Report{Host: "old", Boot: "b", Seq: 1}, leader) // from an agent that sends no time
+		o.store(peerapi.Report{Host: "old", Boot: "b", Seq: 1}, leader) // from an agent that sends no time
 		want := now
 		if len(c.off) == 2 {
 			want = leader
@@ -46,7 +46,7 @@ func TestLeaderAnswersReportsFromACachedClockWithoutAllocating(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	o, now := newHostReports(paceOf(5)), time.Now()
 	for i := range 1000 {
-		o.store(api.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)
+		o.store(peerapi.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)
 	}
 	want := o.cachedClockMillis(now) + 500
 	if n := testing.AllocsPerRun(100, func() {

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // cordonedHosts returns the cordoned hosts, or nil if the mesh is frozen or ignores cordons.
@@ -47,7 +47,7 @@ func (hr *HostReports) trackCordon(host string, cause topology.Cordon, now time.
 // renewableLeases returns the requested leases that the leader may renew. If the host's disk is broken, it leaves out the
 // leases of singletons that must move off the host. Such a host cannot store the order to stop, so only the expiry of the
 // lease stops the copy.
-func (l *Leader) renewableLeases(st *state.State, req api.LeaseRequest) []state.LeaseRef {
+func (l *Leader) renewableLeases(st *state.State, req peerapi.LeaseRequest) []state.LeaseRef {
 	member, _ := gossip.Find(l.cfg.Mesh.Pool.Members(), req.Host)
 	if cordonOf(l.reports.Of(req.Host, time.Now()), member) != topology.CordonDisk {
 		return req.Leases

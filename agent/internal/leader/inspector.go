@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -64,8 +64,8 @@ func (i *Inspector) Inspect(ctx context.Context, in state.Inquiry) (hostsWithFil
 }
 
 // requestsFor merges inquiries into one request for each host that is alive.
-func (i *Inspector) requestsFor(list ...state.Inquiry) map[string]api.InspectRequest {
-	requests, seen := map[string]api.InspectRequest{}, map[question]bool{}
+func (i *Inspector) requestsFor(list ...state.Inquiry) map[string]peerapi.InspectRequest {
+	requests, seen := map[string]peerapi.InspectRequest{}, map[question]bool{}
 	for _, in := range list {
 		in.Needs = slices.DeleteFunc(slices.Clone(in.Needs), func(n state.Needs) bool { return n == state.Needs{} })
 		if len(in.Needs)+len(in.Dirs) == 0 {
@@ -93,7 +93,7 @@ func (i *Inspector) requestsFor(list ...state.Inquiry) map[string]api.InspectReq
 	return requests
 }
 
-func (i *Inspector) ask(ctx context.Context, requests map[string]api.InspectRequest) (hostsWithFiles map[string][]string) {
+func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.InspectRequest) (hostsWithFiles map[string][]string) {
 	if len(requests) == 0 {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]api.InspectRequ
 			continue
 		}
 		calls.Go(func() error {
-			var got api.Inspection
+			var got peerapi.Inspection
 			if i.connections.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil { // earlier releases lack the route
 				i.record(m.Name, req, got, hostsWithFiles)
 			}
@@ -125,7 +125,7 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]api.InspectRequ
 	return hostsWithFiles
 }
 
-func (i *Inspector) record(host string, req api.InspectRequest, got api.Inspection, hostsWithFiles map[string][]string) {
+func (i *Inspector) record(host string, req peerapi.InspectRequest, got peerapi.Inspection, hostsWithFiles map[string][]string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for n, lack := range got.Lacks[:min(len(got.Lacks), len(req.Needs))] {

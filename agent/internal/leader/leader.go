@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -25,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // leaderTick is how often a leader decides again when nothing has changed, because timeouts and deadlines pass without
@@ -410,7 +410,7 @@ func (l *Leader) Decision() *planner.Decision { return l.lastDecision.Load() }
 func (l *Leader) Retire(hostID string) { l.voters.retire(hostID, time.Now()) }
 
 // RenewLeases renews leases of a host and returns those that are valid now.
-func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]state.LeaseRef, error) {
+func (l *Leader) RenewLeases(ctx context.Context, req peerapi.LeaseRequest, hostID string) ([]state.LeaseRef, error) {
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
 		req.Leases = l.renewableLeases(node.State(), req)
 	}

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -13,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // minRenewalEntryGap is the least time between two renewal entries in the log, with the default timers.
@@ -138,7 +138,7 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 // renew renews a host's leases and returns those that are valid now. Before it answers, a majority confirms that this host
 // is still the leader. Any later leader is therefore elected after the request arrived. As a new leader waits a full grace
 // period before it reassigns a lease, it cannot cut this renewal short.
-func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id string) ([]state.LeaseRef, error) {
+func (l *leaseRenewer) renew(ctx context.Context, req peerapi.LeaseRequest, id string) ([]state.LeaseRef, error) {
 	node := l.raft.Node()
 	if node == nil {
 		return nil, &consensus.NotLeaderError{}

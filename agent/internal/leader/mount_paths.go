@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -42,7 +42,7 @@ func (l *Leader) AskForPaths(paths []string) {
 
 // pathsFor returns the sorted file paths that the sender of rep is to report on. It returns nil if rep already covers
 // exactly those paths.
-func (r *mountPathsToReport) pathsFor(st *state.State, rep api.Report, now time.Time) *[]string {
+func (r *mountPathsToReport) pathsFor(st *state.State, rep peerapi.Report, now time.Time) *[]string {
 	r.mu.Lock()
 	if st.Revision() != r.revision {
 		r.revision, r.declared = st.Revision(), state.MountedPaths(st)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -17,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -156,7 +156,7 @@ func (hr *HostReports) setCopiesOutOfRotation(w names.CopiesOutOfRotation) {
 // readyCopies returns the ready copies of each host that has reported.
 func (hr *HostReports) readyCopies(state *state.State) map[string]names.Reported {
 	hr.mu.Lock()
-	held := make([]api.Report, 0, len(hr.byHost))
+	held := make([]peerapi.Report, 0, len(hr.byHost))
 	for _, r := range hr.byHost {
 		held = append(held, r.Report)
 	}
@@ -189,10 +189,10 @@ func (hr *HostReports) readyCopies(state *state.State) map[string]names.Reported
 }
 
 // copyVersionLookup returns a function that looks up the version of a copy in a report, for names.Reported.Version.
-func copyVersionLookup(copies []api.CopyReport) func(topology.CopyKey) string {
+func copyVersionLookup(copies []peerapi.CopyReport) func(topology.CopyKey) string {
 	return func(key topology.CopyKey) string {
 		id := key.String()
-		if i := slices.IndexFunc(copies, func(c api.CopyReport) bool { return c.ID == id }); i >= 0 {
+		if i := slices.IndexFunc(copies, func(c peerapi.CopyReport) bool { return c.ID == id }); i >= 0 {
 			return copies[i].Version
 		}
 		return ""
@@ -200,7 +200,7 @@ func copyVersionLookup(copies []api.CopyReport) func(topology.CopyKey) string {
 }
 
 // addCompletedCopies adds the copies of r that have ended with success.
-func addCompletedCopies(reported names.Reported, state *state.State, r api.Report) names.Reported {
+func addCompletedCopies(reported names.Reported, state *state.State, r peerapi.Report) names.Reported {
 	for _, c := range r.Copies {
 		if c.Done == 0 {
 			continue
@@ -214,7 +214,7 @@ func addCompletedCopies(reported names.Reported, state *state.State, r api.Repor
 }
 
 // readyCopiesOfLegacyAgent returns the ready copies of an agent that reports no ports.
-func readyCopiesOfLegacyAgent(state *state.State, r api.Report) (ready []names.Ready) {
+func readyCopiesOfLegacyAgent(state *state.State, r peerapi.Report) (ready []names.Ready) {
 	for _, c := range r.Copies {
 		id, _ := workload.ParseCopyID(c.ID)
 		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Ready && c.Generation == p.Generation {
@@ -225,7 +225,7 @@ func readyCopiesOfLegacyAgent(state *state.State, r api.Report) (ready []names.R
 }
 
 // sameServices reports whether two reports on service addresses are equivalent.
-func sameServices(a, b *api.ServicesReport) bool {
+func sameServices(a, b *peerapi.ServicesReport) bool {
 	if a == nil || b == nil {
 		return a == b
 	}

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
@@ -103,7 +103,7 @@ func (l *Leader) Names() *NamesTable { return l.names }
 
 // Report stores the report of a host and returns the answer to it. The host and the leader exchange their freeze
 // records if those differ. If two machines report with one identity, only the first one's reports are stored.
-func (l *Leader) Report(rep api.Report) api.ReportAck {
+func (l *Leader) Report(rep peerapi.Report) peerapi.ReportAck {
 	if err := l.cfg.Freeze.Merge(rep.Freezes); err != nil {
 		l.log.Debug("merge freeze records", "host", rep.Host, "error", err)
 	}
@@ -119,7 +119,7 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if rep.Host == l.cfg.Mesh.Self.Name {
 		l.reports.resetIfLeaderStalled(now)
 	}
-	ack := api.ReportAck{Holder: l.reports.duplicateHostAddr(rep, now)}
+	ack := peerapi.ReportAck{Holder: l.reports.duplicateHostAddr(rep, now)}
 	if ack.Holder == "" {
 		ack.EveryMS = l.reports.store(rep, now).Milliseconds()
 	}

@@ -15,16 +15,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // Permit answers a host's request to take one automatic action that affects the rest of the mesh. It checks the safeguards,
 // takes a token from the action budget (the mesh's rate limit), and commits the action if it is a drain or an eviction.
-func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit, error) {
+func (l *Leader) Permit(ctx context.Context, req peerapi.PermitRequest) (peerapi.Permit, error) {
 	state, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
-		return api.Permit{}, err
+		return peerapi.Permit{}, err
 	}
-	if req.Action.Op == api.ActTake {
+	if req.Action.Op == peerapi.ActTake {
 		return l.permitStop(ctx, state, req.Action)
 	}
 
@@ -33,15 +34,15 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 		denied = "too many hosts look unhealthy to host " + clip.Text(req.Action.Host)
 	}
 	if denied != "" {
-		return api.Permit{Denied: denied, Hosts: hosts}, nil
+		return peerapi.Permit{Denied: denied, Hosts: hosts}, nil
 	}
 
 	if err := l.checkAction(state, req.Action); err != nil {
-		return api.Permit{}, err
+		return peerapi.Permit{}, err
 	}
 	permit, err := mesh.PermitWithinBudget(req,
-		func(r api.LoanRequest) (api.LoanResponse, error) { return l.budget.grantTokens(ctx, r) },
-		func(a api.ActRequest, key string) error { return l.commitAction(ctx, a, key) })
+		func(r peerapi.LoanRequest) (peerapi.LoanResponse, error) { return l.budget.grantTokens(ctx, r) },
+		func(a peerapi.ActRequest, key string) error { return l.commitAction(ctx, a, key) })
 	if api.CodeOf(err) == api.CodeNotFound { // hosts would read "not found" as a leader that lacks this API route
 		err = api.Errorf(api.CodeRejected, "%v", err)
 	}
@@ -50,10 +51,10 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 
 // Lend grants a host rate-limit tokens for automatic actions. It exists for agents of the first release, which request a
 // token and commit the action in two separate calls. Newer agents use Permit.
-func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanResponse, error) {
+func (l *Leader) Lend(ctx context.Context, req peerapi.LoanRequest) (peerapi.LoanResponse, error) {
 	st, denied, err := l.checkMeshAllowsActions(ctx)
 	if err != nil {
-		return api.LoanResponse{}, err
+		return peerapi.LoanResponse{}, err
 	}
 	inForce := func(r state.RuleRef) bool { return st.WhyRuleMayNotAct(r, req.Host) == "" }
 	if denied == "" && len(req.For) > 0 && !slices.ContainsFunc(req.For, inForce) {
@@ -69,7 +70,7 @@ func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanRespons
 
 // Act commits an automatic action, such as a drain or an eviction, for a host that already holds a rate-limit token for it.
 // It exists for agents of the first release. Newer agents use Permit, which also grants the token.
-func (l *Leader) Act(ctx context.Context, a api.ActRequest, idempotencyKey string) error {
+func (l *Leader) Act(ctx context.Context, a peerapi.ActRequest, idempotencyKey string) error {
 	state, denied, err := l.checkMeshAllowsActions(ctx)
 	switch {
 	case err != nil:
@@ -102,7 +103,7 @@ func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *state.State
 }
 
 // checkAction returns why one action is refused, or nil.
-func (l *Leader) checkAction(st *state.State, a api.ActRequest) error {
+func (l *Leader) checkAction(st *state.State, a peerapi.ActRequest) error {
 	if frozen, _ := l.cfg.Freeze.FreezeState().IsAppFrozen(a.App); frozen {
 		return refusalError(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
 	}
@@ -130,7 +131,7 @@ func (l *Leader) checkAction(st *state.State, a api.ActRequest) error {
 
 // commitAction writes an automatic action to the Raft log. A retry with the same idempotency key has no further effect. The
 // state machine also ensures that no rate-limit token is spent twice.
-func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, idempotencyKey string) error {
+func (l *Leader) commitAction(ctx context.Context, a peerapi.ActRequest, idempotencyKey string) error {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {
 		return &consensus.NotLeaderError{}
@@ -147,14 +148,14 @@ func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, idempotency
 	return err
 }
 
-func actionCommand(a api.ActRequest) (cmd state.Command, err error) {
+func actionCommand(a peerapi.ActRequest) (cmd state.Command, err error) {
 	ref := state.RuleRef{Rule: a.Rule, Stage: a.Stage}
 	switch a.Op {
 	case "drain_self":
 		cmd.SetDrain = &state.SetDrain{Host: a.Host, Drain: topology.DrainDraining, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case "evict":
 		cmd.Evict = &state.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
-	case api.ActNote:
+	case peerapi.ActNote:
 		cmd.NoteAct = &state.RecordReflexAction{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
 	default:
 		err = refusalError(api.CodeInvalid, a, "the leader does not know this action")
@@ -162,6 +163,6 @@ func actionCommand(a api.ActRequest) (cmd state.Command, err error) {
 	return cmd, err
 }
 
-func refusalError(code api.Code, a api.ActRequest, why string) error {
+func refusalError(code api.Code, a peerapi.ActRequest, why string) error {
 	return api.Errorf(code, "%s for host %s: %s", clip.Text(a.Op), clip.Text(a.Host), why)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -13,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
@@ -133,7 +133,7 @@ func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs st
 }
 
 // unreachedHosts returns the hosts that the sender of a report cannot connect to, for HostObs.Misses.
-func unreachedHosts(r api.Report) (misses []state.MissedHost) {
+func unreachedHosts(r peerapi.Report) (misses []state.MissedHost) {
 	if r.Services == nil {
 		return nil
 	}

@@ -16,7 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -59,7 +61,7 @@ type HostReports struct {
 }
 
 type receivedReport struct {
-	api.Report
+	peerapi.Report
 	paths      *state.HostPathsObs // state of the host's mountable file paths, derived from Report
 	receivedAt time.Time
 	since      time.Time              // since when the host has reported without a break
@@ -77,7 +79,7 @@ type UnreadyCopy struct {
 
 // UnreadySince returns, by copy ID, when each unready copy in the report stopped being ready. The times are carried over
 // from the previous result where possible.
-func UnreadySince(previous map[string]UnreadyCopy, r api.Report, now time.Time) map[string]UnreadyCopy {
+func UnreadySince(previous map[string]UnreadyCopy, r peerapi.Report, now time.Time) map[string]UnreadyCopy {
 	out := map[string]UnreadyCopy{}
 	for _, c := range r.Copies {
 		if c.Ready {
@@ -144,7 +146,7 @@ func (hr *HostReports) resetIfLeaderStalled(now time.Time) {
 
 // store stores r, and returns the interval after which its host's next report is due. It drops a report that is older
 // than the stored one from the same run of the agent.
-func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
+func (hr *HostReports) store(r peerapi.Report, now time.Time) (every time.Duration) {
 	every = max(hr.pace.Heartbeat(), time.Duration(min(r.EveryMS, mesh.MaxHeartbeat.Milliseconds()))*time.Millisecond)
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
@@ -175,7 +177,7 @@ func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) 
 
 // duplicateHostAddr returns the address of another machine that currently reports with the identity of r,
 // empty if there is none.
-func (hr *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
+func (hr *HostReports) duplicateHostAddr(r peerapi.Report, now time.Time) string {
 	last, ok := hr.Of(r.Host, now).Current()
 	if !ok || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
@@ -185,20 +187,20 @@ func (hr *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
 
 // Complete rebuilds a host's full report by applying a diff to its last stored report, however old that is. It returns false
 // if the host must send a full report instead, normally because the diff has another base. It also does so after every
-// api.MaxReport bytes of diffs, so that a host cannot grow its stored report without limit.
-func (hr *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
+// wire.MaxReport bytes of diffs, so that a host cannot grow its stored report without limit.
+func (hr *HostReports) Complete(c peerapi.ReportChanges, hostID string, size int) (peerapi.Report, bool) {
 	hr.mu.Lock()
 	base, ok := hr.byHost[c.Host]
 	if !ok {
 		base, ok = hr.previous[c.Host]
 	}
-	if hr.changeBytes[c.Host] += size; hr.changeBytes[c.Host] > api.MaxReport {
+	if hr.changeBytes[c.Host] += size; hr.changeBytes[c.Host] > wire.MaxReport {
 		ok = false
 		delete(hr.changeBytes, c.Host)
 	}
 	hr.mu.Unlock()
 	if !ok || base.HostID != hostID || base.Boot != c.Boot || base.Seq != c.Base {
-		return api.Report{}, false
+		return peerapi.Report{}, false
 	}
 	return base.With(c), true
 }
@@ -212,7 +214,7 @@ func (hr *HostReports) silence(r receivedReport, now time.Time) time.Duration {
 
 // sameReport reports whether b is the same report as a. Ages and byte counts, which change constantly, are
 // ignored.
-func sameReport(a, b api.Report) bool {
+func sameReport(a, b peerapi.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
@@ -222,8 +224,8 @@ func sameReport(a, b api.Report) bool {
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Files, b.Files) && slices.Equal(a.Lineages, b.Lineages) &&
 		slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && a.StoredFresh == b.StoredFresh && slices.Equal(a.Outliers, b.Outliers) &&
-		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
-		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
+		slices.EqualFunc(a.Trials, b.Trials, func(x, y peerapi.TrialReport) bool { return x.Errors == y.Errors }) &&
+		slices.EqualFunc(a.Copies, b.Copies, func(x, y peerapi.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
 			x.Since, y.Since = nil, nil
@@ -237,7 +239,7 @@ func sameMaintenance(a, b *state.MaintenanceReport) bool {
 }
 
 // sameTransfer reports whether a and b differ only in their byte counts.
-func sameTransfer(a, b api.TransferReport) bool {
+func sameTransfer(a, b peerapi.TransferReport) bool {
 	a.Bytes, a.Total, b.Bytes, b.Total = 0, 0, 0, 0
 	return a == b
 }
@@ -414,7 +416,7 @@ func (hr *HostReports) observe(hosts []state.Host, members []gossip.Member, now 
 }
 
 // copiesWithFiles returns HostObs.Files. An agent of the last release reports only which apps have files.
-func copiesWithFiles(r api.Report, levelsBehind uint) map[topology.CopyKey]bool {
+func copiesWithFiles(r peerapi.Report, levelsBehind uint) map[topology.CopyKey]bool {
 	if len(r.Files) == 0 && levelsBehind == 0 {
 		return nil
 	}
@@ -428,7 +430,7 @@ func copiesWithFiles(r api.Report, levelsBehind uint) map[topology.CopyKey]bool 
 
 	for _, c := range r.Copies {
 		var key topology.CopyKey
-		if key.UnmarshalText([]byte(c.ID)) == nil && slices.ContainsFunc(r.Stored, func(st api.Stored) bool { return st.App == key.App && st.Bytes > 0 }) {
+		if key.UnmarshalText([]byte(c.ID)) == nil && slices.ContainsFunc(r.Stored, func(st peerapi.Stored) bool { return st.App == key.App && st.Bytes > 0 }) {
 			files[key] = true
 		}
 	}

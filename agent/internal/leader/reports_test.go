@@ -6,11 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // unhealthy reports whether the failure gate counts a host as unhealthy.
@@ -22,7 +23,7 @@ func TestJoiningHostsAreNotUnhealthy(t *testing.T) {
 	o.beginTerm(begun)
 	one := state.Host{Name: "h1", ID: "1"}
 	alive := func(name string) gossip.Member { return gossip.Member{Name: name, Status: gossip.StatusAlive} }
-	o.store(api.Report{Host: "h1", HostID: "1", Boot: "a", Seq: 1}, begun)
+	o.store(peerapi.Report{Host: "h1", HostID: "1", Boot: "a", Seq: 1}, begun)
 	o.observe([]state.Host{one}, []gossip.Member{alive("h1")}, begun)
 
 	// Long after the election two hosts are enrolled at once.
@@ -67,7 +68,7 @@ func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 	hear := func(hosts ...state.Host) {
 		for _, h := range hosts {
 			seq++
-			o.store(api.Report{Host: h.Name, HostID: h.ID, Boot: "a", Seq: seq}, now)
+			o.store(peerapi.Report{Host: h.Name, HostID: h.ID, Boot: "a", Seq: seq}, now)
 		}
 	}
 	look := func(after time.Duration) (ill int, settled bool) {
@@ -128,7 +129,7 @@ func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 		{topology.CopyRunning, 3 * time.Minute},
 	} {
 		now = now.Add(time.Minute)
-		unready = UnreadySince(unready, api.Report{Copies: []api.CopyReport{{ID: "web/0", Generation: 1, State: step.state}}}, now)
+		unready = UnreadySince(unready, peerapi.Report{Copies: []peerapi.CopyReport{{ID: "web/0", Generation: 1, State: step.state}}}, now)
 		if got := now.Sub(unready["web/0"].Since); got != step.want {
 			t.Errorf("report %d: unready for %s, want %s", i, got, step.want)
 		}
@@ -138,7 +139,7 @@ func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
 	for volumes, want := range map[bool]uint{false: state.Level, true: 0} {
 		o := newHostReports(paceOf(5))
-		o.byHost["h1"] = receivedReport{Report: api.Report{HostID: "1", Volumes: volumes}}
+		o.byHost["h1"] = receivedReport{Report: peerapi.Report{HostID: "1", Volumes: volumes}}
 		obs := o.observe([]state.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
 		if got := obs.Hosts["h1"].LevelsBehind; got != want {
 			t.Errorf("volumes %v: LevelsBehind is %d", volumes, got)
@@ -180,7 +181,7 @@ func TestLateReportThresholdsGrowWithTheHeartbeatInterval(t *testing.T) {
 func TestOverloadedHostGetsALongerHeartbeatInterval(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	for asked, want := range map[int64]time.Duration{0: mesh.ReportEvery, -5: mesh.ReportEvery, 8000: 8 * time.Second, 1 << 62: mesh.MaxHeartbeat} {
-		if got := o.store(api.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
+		if got := o.store(peerapi.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
 			t.Errorf("asked for %d ms, got %s", asked, got)
 		}
 	}
@@ -188,22 +189,22 @@ func TestOverloadedHostGetsALongerHeartbeatInterval(t *testing.T) {
 
 func TestDeltaReportRequiresItsBaseReport(t *testing.T) {
 	o, now := newHostReports(paceOf(5)), time.Now()
-	o.store(api.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
+	o.store(peerapi.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
 	o.beginTerm(now) // a report from before stays a base
-	good := api.ReportChanges{Host: "h1", Boot: "b", Base: 7, Seq: 8}
+	good := peerapi.ReportChanges{Host: "h1", Boot: "b", Base: 7, Seq: 8}
 	if r, ok := o.Complete(good, "1", 100); !ok || r.Seq != 8 || r.Disk != "full" {
 		t.Errorf("completed to %+v, %t", r, ok)
 	}
-	for why, refused := range map[string]func() (api.Report, bool){
-		"another report": func() (api.Report, bool) {
-			return o.Complete(api.ReportChanges{Host: "h1", Boot: "b", Base: 6}, "1", 0)
+	for why, refused := range map[string]func() (peerapi.Report, bool){
+		"another report": func() (peerapi.Report, bool) {
+			return o.Complete(peerapi.ReportChanges{Host: "h1", Boot: "b", Base: 6}, "1", 0)
 		},
-		"another agent": func() (api.Report, bool) {
-			return o.Complete(api.ReportChanges{Host: "h1", Boot: "c", Base: 7}, "1", 0)
+		"another agent": func() (peerapi.Report, bool) {
+			return o.Complete(peerapi.ReportChanges{Host: "h1", Boot: "c", Base: 7}, "1", 0)
 		},
-		"a namesake":       func() (api.Report, bool) { return o.Complete(good, "2", 0) },
-		"an unknown host":  func() (api.Report, bool) { return o.Complete(api.ReportChanges{Host: "h2"}, "", 0) },
-		"too many changes": func() (api.Report, bool) { return o.Complete(good, "1", api.MaxReport+1) },
+		"a namesake":       func() (peerapi.Report, bool) { return o.Complete(good, "2", 0) },
+		"an unknown host":  func() (peerapi.Report, bool) { return o.Complete(peerapi.ReportChanges{Host: "h2"}, "", 0) },
+		"too many changes": func() (peerapi.Report, bool) { return o.Complete(good, "1", wire.MaxReport+1) },
 	} {
 		if _, ok := refused(); ok {
 			t.Errorf("changes of %s were taken", why)

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // roleLastFilledByPort records when each app port last had a copy in the role that it routes to, such as a database's primary.
@@ -17,7 +17,7 @@ type appPort struct{ app, port string }
 // cleared, and the next reports refill it.
 const maxSelections = 1 << 14
 
-func (p roleLastFilledByPort) recordFilledRoles(copies []api.CopyReport, now time.Time) {
+func (p roleLastFilledByPort) recordFilledRoles(copies []peerapi.CopyReport, now time.Time) {
 	for i := range copies {
 		for _, port := range copies[i].Selected.Ports() {
 			if len(p) >= maxSelections {

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // stopPermitValidity is how long the leader's permission to stop a copy stays valid, counted from the host's request.
@@ -56,13 +57,13 @@ func (s *permittedCopyStops) addToObservations(obs *state.Observations, now time
 
 // permitStop answers a host's request to stop one of its ready copies. The action affects only that host, so the mesh-wide
 // rate limit does not apply.
-func (l *Leader) permitStop(ctx context.Context, state *state.State, a api.ActRequest) (api.Permit, error) {
+func (l *Leader) permitStop(ctx context.Context, state *state.State, a peerapi.ActRequest) (peerapi.Permit, error) {
 	if a.N == nil {
-		return api.Permit{}, refusalError(api.CodeInvalid, a, "it names no copy")
+		return peerapi.Permit{}, refusalError(api.CodeInvalid, a, "it names no copy")
 	}
 	ask := stopRequest{topology.CopyKey{App: a.App, N: *a.N}, make(chan string, 1)}
 	if p, ok := state.Placement(ask.key); !ok || p.Host != a.Host {
-		return api.Permit{}, refusalError(api.CodeRejected, a, "the copy is not placed there")
+		return peerapi.Permit{}, refusalError(api.CodeRejected, a, "the copy is not placed there")
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, stopPermitValidity)
@@ -70,12 +71,12 @@ func (l *Leader) permitStop(ctx context.Context, state *state.State, a api.ActRe
 	select {
 	case l.permittedStops.requests <- ask:
 	case <-ctx.Done():
-		return api.Permit{}, &consensus.NotLeaderError{}
+		return peerapi.Permit{}, &consensus.NotLeaderError{}
 	}
 	if why := <-ask.refusal; why != "" {
-		return api.Permit{}, api.Errorf(api.CodeRejected, "%s", why)
+		return peerapi.Permit{}, api.Errorf(api.CodeRejected, "%s", why)
 	}
-	return api.Permit{ValidMS: stopPermitValidity.Milliseconds(), Hosts: state.NumHosts()}, nil
+	return peerapi.Permit{ValidMS: stopPermitValidity.Milliseconds(), Hosts: state.NumHosts()}, nil
 }
 
 // answerStopRequest decides whether an app would still meet update.min_ready if the copy were stopped. It runs in the

@@ -3,8 +3,8 @@ package leader
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // tunnelSetupTimeout limits how long the planner waits for a host to set up its overlay network tunnel.
@@ -26,7 +26,7 @@ func (m *tunnelManager) step(state *state.State, obs *state.Observations, report
 	}
 
 	m.idle = map[string]time.Time{}
-	links := map[string]api.LinkReport{}
+	links := map[string]peerapi.LinkReport{}
 	for h := range state.EachHost() {
 		r, _ := reports.Of(h.Name, now).LastKnown()
 		if r.HostID != h.ID || r.Services == nil {
@@ -44,7 +44,7 @@ func (m *tunnelManager) step(state *state.State, obs *state.Observations, report
 
 // networkChange returns a command that stores the hosts' new tunnel public keys, or nil if nothing changes. Once all hosts
 // have reported, the command also chooses between WireGuard and VXLAN, unless the mesh has already chosen.
-func networkChange(st *state.State, links map[string]api.LinkReport, allReported bool) *state.SetNetwork {
+func networkChange(st *state.State, links map[string]peerapi.LinkReport, allReported bool) *state.SetNetwork {
 	var c state.SetNetwork
 	taken, hosts, link := map[string]bool{}, 0, state.LinkWireGuard
 	for h := range st.EachHost() {

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func ownNetworkWorld(t *testing.T) *statetest.World {
@@ -22,16 +22,16 @@ func ownNetworkWorld(t *testing.T) *statetest.World {
 
 func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 	w := ownNetworkWorld(t)
-	with, without := api.LinkReport{Kernel: true, WireGuard: true}, api.LinkReport{Kernel: true}
+	with, without := peerapi.LinkReport{Kernel: true, WireGuard: true}, peerapi.LinkReport{Kernel: true}
 	for _, c := range []struct {
-		links    map[string]api.LinkReport
+		links    map[string]peerapi.LinkReport
 		complete bool
 		want     string
 	}{
-		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": {}}, true, state.LinkWireGuard},
-		{map[string]api.LinkReport{"h1": with, "h2": with, "h3": without}, true, state.LinkVXLAN},
-		{map[string]api.LinkReport{"h1": with, "h2": with}, false, ""},
-		{map[string]api.LinkReport{"h1": without, "removed": with}, true, ""},
+		{map[string]peerapi.LinkReport{"h1": with, "h2": with, "h3": {}}, true, state.LinkWireGuard},
+		{map[string]peerapi.LinkReport{"h1": with, "h2": with, "h3": without}, true, state.LinkVXLAN},
+		{map[string]peerapi.LinkReport{"h1": with, "h2": with}, false, ""},
+		{map[string]peerapi.LinkReport{"h1": without, "removed": with}, true, ""},
 	} {
 		got := ""
 		if change := networkChange(w.State, c.links, c.complete); change != nil {
@@ -46,11 +46,11 @@ func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 func TestNoHostGetsTheTunnelKeyOfAnother(t *testing.T) {
 	w := ownNetworkWorld(t)
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	w.Must(state.Command{SetNetwork: networkChange(w.State, map[string]api.LinkReport{"h2": {Key: key}}, true)})
+	w.Must(state.Command{SetNetwork: networkChange(w.State, map[string]peerapi.LinkReport{"h2": {Key: key}}, true)})
 	if h, _ := w.State.Host("h2"); h.LinkKey != key {
 		t.Errorf("h2 has the key %q", h.LinkKey)
 	}
-	if c := networkChange(w.State, map[string]api.LinkReport{"h1": {Key: key}, "h2": {Key: key}, "h3": {Key: "no key"}}, true); c != nil {
+	if c := networkChange(w.State, map[string]peerapi.LinkReport{"h1": {Key: key}, "h2": {Key: key}, "h3": {Key: "no key"}}, true); c != nil {
 		t.Errorf("got %+v", c)
 	}
 }
@@ -58,11 +58,11 @@ func TestNoHostGetsTheTunnelKeyOfAnother(t *testing.T) {
 func TestSchedulingWaitsBrieflyForTunnelSetup(t *testing.T) {
 	w, reports, begun := ownNetworkWorld(t), newHostReports(paceOf(3)), time.Now()
 	for _, h := range w.State.Hosts() {
-		link := api.LinkReport{Kernel: true, WireGuard: true}
+		link := peerapi.LinkReport{Kernel: true, WireGuard: true}
 		if h.Name == "h3" {
-			link = api.LinkReport{Idle: true}
+			link = peerapi.LinkReport{Idle: true}
 		}
-		reports.store(api.Report{Host: h.Name, HostID: h.ID, Services: &api.ServicesReport{Link: link}}, begun)
+		reports.store(peerapi.Report{Host: h.Name, HostID: h.ID, Services: &peerapi.ServicesReport{Link: link}}, begun)
 	}
 	var k tunnelManager
 	for _, after := range []time.Duration{0, tunnelSetupTimeout - 1, tunnelSetupTimeout, time.Hour} {

@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // voterCheckInterval is how often the leader checks its set of voters. In a large mesh the interval grows to
@@ -87,10 +87,10 @@ func (v *voterManager) reconcile(ctx context.Context, node *consensus.Node, term
 		v.nextCheck = now
 	}
 	for _, host := range plan.Start {
-		v.sendOrder(ctx, state, host, api.VoterRequest{Run: true, Term: term}, now)
+		v.sendOrder(ctx, state, host, peerapi.VoterRequest{Run: true, Term: term}, now)
 	}
 	for _, host := range plan.Stop {
-		v.sendOrder(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
+		v.sendOrder(ctx, state, host, peerapi.VoterRequest{Run: false, Term: term}, now)
 	}
 }
 
@@ -185,7 +185,7 @@ func earlier(a, b time.Time) time.Time {
 
 // sendOrder orders a host to start or stop its Raft server; the next reconcile sees the result. It runs in the background,
 // so that a hung host does not delay decisions. After ending ctx, the caller waits for v.calls.
-func (v *voterManager) sendOrder(ctx context.Context, state *state.State, host string, req api.VoterRequest, now time.Time) {
+func (v *voterManager) sendOrder(ctx context.Context, state *state.State, host string, req peerapi.VoterRequest, now time.Time) {
 	m, ok := gossip.Find(v.pool.Members(), host)
 	if !ok || m.Status != gossip.StatusAlive || !v.backoff.shouldSendRequest(host, req.Run, m.Since, now) {
 		return

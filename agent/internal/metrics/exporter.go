@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -130,7 +131,7 @@ func (e *Exporter) getTargets(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, noMesh, http.StatusServiceUnavailable)
 		return
 	}
-	api.WriteJSON(w, http.StatusOK, list)
+	wire.WriteJSON(w, http.StatusOK, list)
 }
 
 // CheckAddr returns an error unless addr is IP:PORT or :PORT.

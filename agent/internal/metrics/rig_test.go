@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const shipped = "../../../packaging/monitoring/"
@@ -89,7 +90,7 @@ func hostConfig(t *testing.T, name, http string) agent.Config {
 
 // host is an agent in this process.
 type host struct {
-	*api.Client
+	*wire.Client
 	name string
 	stop func() // kills its copies too
 }
@@ -101,7 +102,7 @@ func startHost(t *testing.T, name, http string) *host {
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()
 	<-a.Ready()
-	h := &host{Client: must(api.Dial("unix:"+cfg.Socket, nil))(t), name: name}
+	h := &host{Client: must(wire.Dial("unix:"+cfg.Socket, nil))(t), name: name}
 	h.stop = sync.OnceFunc(func() {
 		var apps []topology.AppStatus
 		h.Get(ctx, "/v1/local/status", nil, &apps)

@@ -17,13 +17,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // recovered is the first index after a recovery.
 const recovered = 1 << 32
 
 func logOf(name string, term, end uint64, leads bool) survivorReport {
-	return survivorReport{Survey: api.Survey{Survivor: state.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
+	return survivorReport{Survey: peerapi.Survey{Survivor: state.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
 func TestQuorumRecoveryChoosesTheNewestRaftLog(t *testing.T) {

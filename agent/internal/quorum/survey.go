@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -23,9 +24,9 @@ const (
 )
 
 // LocalStateForRecovery returns what a quorum recovery needs to know about this host: its copies, and the position of its Raft log.
-func (r *Recoverer) LocalStateForRecovery() (api.Survey, error) {
+func (r *Recoverer) LocalStateForRecovery() (peerapi.Survey, error) {
 	self := r.cfg.Mesh.Self
-	s := api.Survey{Survivor: r.cfg.Local()}
+	s := peerapi.Survey{Survivor: r.cfg.Local()}
 	s.Name, s.ID = self.Name, self.ID()
 	node := r.cfg.Mesh.Raft.Node()
 	if node == nil {
@@ -40,7 +41,7 @@ func (r *Recoverer) LocalStateForRecovery() (api.Survey, error) {
 
 // survivorReport is the state that one surviving host reports for a quorum recovery, with that host's mesh address.
 type survivorReport struct {
-	api.Survey
+	peerapi.Survey
 	addr string
 }
 
@@ -63,7 +64,7 @@ func (r *Recoverer) querySurvivors(ctx context.Context, lost []string) ([]surviv
 		a := survivorReport{addr: others[i].Tags[mesh.TagMesh]}
 		errs[i] = m.Links.ClientForMember(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
 		if mesh.IsWorker(others[i]) { // a worker has no Raft log; use the host ID that the connection has verified
-			a.Survey, errs[i] = api.Survey{Survivor: a.Survivor}, nil
+			a.Survey, errs[i] = peerapi.Survey{Survivor: a.Survivor}, nil
 			a.Worker, a.ID, a.Assignments.Term = true, others[i].Tags[mesh.TagHostID], 0
 		}
 		if errs[i] == nil && a.Name == others[i].Name {

@@ -9,12 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // ruleCache caches the rules that were compiled from the reflexes in the host's assignments.
 type ruleCache struct {
-	judge         *api.Judge
+	judge         *admit.Judge
 	checkRunnable func(*reflexes.Rule) error // returns why this host cannot perform a rule's actions
 	rules         map[string]compiledRule    // by name
 	loaded        bool
@@ -44,7 +45,7 @@ func (r *ruleCache) update(
 			}
 			next[v.name] = c
 
-			one := api.LocalReflex{Reflex: api.ShowReflex(v.reflex, d.app)}
+			one := api.LocalReflex{Reflex: admit.ShowReflex(v.reflex, d.app)}
 			one.Name += strings.TrimPrefix(v.name, api.RuleName(d.reflex.Name, d.app))
 			if v.stage.ID != 0 {
 				one.Stage = cmp.Or(v.stage.Why, "in force on this host, on trial")
@@ -54,7 +55,7 @@ func (r *ruleCache) update(
 			}
 			if c.rule != nil {
 				rules = append(rules, c.allowedPart(v))
-				one.Describe(c.rule)
+				admit.DescribeReflex(&one.Reflex, c.rule)
 			}
 			shown = append(shown, one)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -32,7 +33,7 @@ func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, 
 
 	targets := map[string][]api.ReflexTarget{}
 	for _, x := range list {
-		one := api.ShowTarget(x)
+		one := admit.ShowTarget(x)
 		one.Holds = append(r.throttles.describe(x.Rule, x.Target), r.claims.describe(x.Rule, x.Target)...)
 		targets[x.Rule] = append(targets[x.Rule], one)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -76,8 +78,8 @@ func (r *leaderRequests) forgetIdempotencyKey(o ApprovedAction) {
 }
 
 // newActionRequest builds the message that asks the leader to allow or perform an action.
-func (r *leaderRequests) newActionRequest(o ApprovedAction) api.ActRequest {
-	return api.ActRequest{
+func (r *leaderRequests) newActionRequest(o ApprovedAction) peerapi.ActRequest {
+	return peerapi.ActRequest{
 		Host: r.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
 		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: stripVersionSuffixes(o.Chain), Cause: r.history.eventID(o.ID),
 	}
@@ -127,7 +129,7 @@ func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedA
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)
-	if err := r.obtainLeaderPermission(ctx, o, api.ActRequest{Host: r.self.Name, Op: api.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
+	if err := r.obtainLeaderPermission(ctx, o, peerapi.ActRequest{Host: r.self.Name, Op: peerapi.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
 		return err
 	}
 	if r.gate.blocksMeshWideActions(time.Now()) {
@@ -147,7 +149,7 @@ func (r *leaderRequests) hasMinReady(app string) bool {
 // of the app, and which of them are about to be stopped for other reasons.
 func (r *leaderRequests) permitCopyStop(ctx context.Context, o ApprovedAction, id workload.CopyID) error {
 	req := r.newActionRequest(o)
-	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
+	req.Op, req.App, req.N = peerapi.ActTake, id.App, &id.N
 	err := r.obtainLeaderPermission(ctx, o, req)
 	// Convert the error. The back-off after a permitDeniedError applies only to mesh-wide actions, so this host-local action
 	// would be retried in a tight loop.
@@ -159,18 +161,18 @@ func (r *leaderRequests) permitCopyStop(ctx context.Context, o ApprovedAction, i
 
 // obtainLeaderPermission asks the leader's permission for an action. It retries until a leader answers, requestTimeout expires, or a
 // user runs "ganglion freeze". Every error matches ErrNotDone.
-func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedAction, action api.ActRequest) error {
+func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedAction, action peerapi.ActRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
 	boot, now := r.self.Clock()
 	try := r.idempotencyKeyFor(o, now)
-	req := api.PermitRequest{Action: action, Boot: boot, Key: try.key}
+	req := peerapi.PermitRequest{Action: action, Boot: boot, Key: try.key}
 	req.Alive = r.gate.countGossipMembers().alive
 
-	var permit api.Permit
+	var permit peerapi.Permit
 	outcomeUnknown := false // a request may have arrived although its answer did not
-	settled := func(p api.Permit, err error) (bool, error) {
+	settled := func(p peerapi.Permit, err error) (bool, error) {
 		permit, outcomeUnknown = p, outcomeUnknown || api.CodeOf(mesh.APIError(err)) == api.CodeUnknown
 		return err == nil || mesh.Refused(err), err
 	}
@@ -189,7 +191,7 @@ func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedA
 	// Keep the idempotency key only if a later retry may reuse this request's rate-limit token. That is pointless after a
 	// final answer, and for stopping a copy, which takes no token. It is unsafe for a rule in a staged rollout: the action
 	// may already be logged in Raft, and a retry would run later than that entry says.
-	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
+	if err == nil || mesh.Refused(err) || action.Op == peerapi.ActNote && o.Stage != 0 || action.Op == peerapi.ActTake {
 		r.forgetIdempotencyKey(o)
 	}
 	if err == nil {
@@ -199,8 +201,8 @@ func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedA
 }
 
 // errorFromPermitReply turns the result of a permit request into the reason why the action is not done, or nil if it is permitted.
-func errorFromPermitReply(action api.ActRequest, permit api.Permit, err error, outcomeUnknown bool, elapsed time.Duration) error {
-	local := action.Op == api.ActNote || action.Op == api.ActTake // this host performs these actions; the leader performs all others
+func errorFromPermitReply(action peerapi.ActRequest, permit peerapi.Permit, err error, outcomeUnknown bool, elapsed time.Duration) error {
+	local := action.Op == peerapi.ActNote || action.Op == peerapi.ActTake // this host performs these actions; the leader performs all others
 	switch {
 	case outcomeUnknown && !local && (err != nil || permit.Denied != ""):
 		return actionSkippedError{fmt.Errorf("%w: %w", ErrUnanswered, cmp.Or(err, errors.New(permit.Denied)))}
@@ -218,14 +220,14 @@ func errorFromPermitReply(action api.ActRequest, permit api.Permit, err error, o
 
 // requestPermit asks one voter for the leader's permission to take an automatic action. If the voter or the leader is too
 // old to serve /v1/permit, it falls back to the earlier two-call protocol.
-func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest) (permit api.Permit, err error) {
+func requestPermit(ctx context.Context, voter *wire.Client, req peerapi.PermitRequest) (permit peerapi.Permit, err error) {
 	if err = voter.PostOnce(ctx, "/v1/permit", req.Key, req, &permit); api.CodeOf(err) != api.CodeNotFound {
 		return permit, err
 	}
-	return mesh.PermitWithinBudget(req, func(r api.LoanRequest) (loan api.LoanResponse, err error) {
+	return mesh.PermitWithinBudget(req, func(r peerapi.LoanRequest) (loan peerapi.LoanResponse, err error) {
 		err = voter.Post(ctx, "/v1/loan", nil, r, &loan)
 		return loan, err
-	}, func(a api.ActRequest, key string) error {
+	}, func(a peerapi.ActRequest, key string) error {
 		return voter.PostOnce(ctx, "/v1/act", key, a, nil)
 	})
 }

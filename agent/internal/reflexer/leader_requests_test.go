@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -77,11 +78,13 @@ func TestReflexStopsAskingTheLeaderOnceTheMeshIsFrozen(t *testing.T) {
 }
 
 // leaderFunc is a leader on this host.
-type leaderFunc func() (api.Permit, error)
+type leaderFunc func() (peerapi.Permit, error)
 
 func (leaderFunc) Leading() bool { return true }
 
-func (f leaderFunc) Permit(context.Context, api.PermitRequest) (api.Permit, error) { return f() }
+func (f leaderFunc) Permit(context.Context, peerapi.PermitRequest) (peerapi.Permit, error) {
+	return f()
+}
 
 // An action on a unit does not begin if a freeze (S8), a shut failure gate or a suspension of the host came
 // between the request and its answer.
@@ -92,10 +95,10 @@ func TestFreezeDuringAPermitRequestBlocksTheAction(t *testing.T) {
 		self:   &mesh.Self{Name: "h1", Clock: func() (string, time.Duration) { return "boot", up }},
 		freeze: k, stages: &stageTracker{assignments: &assigned{}, freeze: k},
 		gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
-		leader: leaderFunc(func() (api.Permit, error) {
+		leader: leaderFunc(func() (peerapi.Permit, error) {
 			asked++
 			meanwhile()
-			return api.Permit{ValidMS: time.Minute.Milliseconds(), Hosts: roster}, nil
+			return peerapi.Permit{ValidMS: time.Minute.Milliseconds(), Hosts: roster}, nil
 		}),
 	}
 	o := ApprovedAction{PermittedAction: reflexes.PermittedAction{Rule: "heal", On: unitTarget("nginx.service")}}
@@ -133,9 +136,9 @@ func TestLeadersReplyToAnActionRequestMapsToAnActionResult(t *testing.T) {
 		{"evict", "", refused, false, reflexes.NotDone, reflexes.NotDone},
 		{"evict", "", lost, true, reflexes.NotDone, reflexes.Lost},
 		{"evict", "frozen", nil, true, reflexes.NotDone, reflexes.Lost},
-		{api.ActNote, "", lost, true, reflexes.Denied, reflexes.Denied},
+		{peerapi.ActNote, "", lost, true, reflexes.Denied, reflexes.Denied},
 	} {
-		err := errorFromPermitReply(api.ActRequest{Op: c.op}, api.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
+		err := errorFromPermitReply(peerapi.ActRequest{Op: c.op}, peerapi.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
 		got, _ := classifyActionResult("", err, false)
 		if atEnd, _ := classifyActionResult("", err, true); got != c.want || atEnd != c.atEnd {
 			t.Errorf("%+v: %v and %v (%v)", c, got, atEnd, err)

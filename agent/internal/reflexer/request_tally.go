@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -74,7 +75,7 @@ func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]a
 // copy's app.
 func (c *copyRequests) addReadings(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Uptime) (appHasRoute bool) {
 	for host, traffic := range readings {
-		counts, routed := api.TrafficOfCopy(traffic, id.App, id.N)
+		counts, routed := peerapi.TrafficOfCopy(traffic, id.App, id.N)
 		if !routed {
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
@@ -23,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
 	"github.com/ganglion-mesh/ganglion/internal/network/floating"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
@@ -105,7 +107,7 @@ type FreezeStateSource interface{ FreezeState() *freeze.State }
 // Leader is this host's leader role. While this host is the leader, permit requests go to it without the network.
 type Leader interface {
 	Leading() bool
-	Permit(context.Context, api.PermitRequest) (api.Permit, error)
+	Permit(context.Context, peerapi.PermitRequest) (peerapi.Permit, error)
 }
 
 // Runtime runs a host's self-healing rules. It connects the senses, the rule engine and the actions. Its methods are safe
@@ -261,7 +263,7 @@ func (r *Runtime) RunEngine(ctx context.Context) error { return r.loop.Run(ctx) 
 
 // Run runs the senses, and reloads the rules when the host's assignments change, until ctx ends.
 func (r *Runtime) Run(ctx context.Context) error {
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return err
 	}

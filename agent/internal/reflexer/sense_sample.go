@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -18,7 +18,7 @@ const maxKeep = 10 * time.Minute
 // Sample returns the latest readings of the named user-defined senses. Only senses that run a command are supported. It
 // starts them if necessary, and keeps them on for the given time even if no rule needs them. A sense without a first
 // reading yet is left out.
-func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[string]api.SenseSample {
+func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[string]peerapi.SenseSample {
 	facts := map[string]map[reflexes.VarID]reflexes.Reading{}
 	for _, name := range names {
 		facts[name] = map[reflexes.VarID]reflexes.Reading{}
@@ -29,13 +29,13 @@ func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[strin
 		}
 	}
 
-	out := map[string]api.SenseSample{}
+	out := map[string]peerapi.SenseSample{}
 	now := r.cfg.Mesh.Self.Uptime()
 	for _, spec := range r.cfg.Assignments.Current().Senses {
 		switch readings := facts[spec.Name]; {
 		case readings == nil || len(spec.Command) == 0:
 		case !r.cfg.AllowRun:
-			out[spec.Name] = api.SenseSample{Failed: r.actions.consents.checkAnyCommand(false).Error()}
+			out[spec.Name] = peerapi.SenseSample{Failed: r.actions.consents.checkAnyCommand(false).Error()}
 		default:
 			began := r.rules.keepSenseRunning(r.userSenses.runner, spec, now, min(keepRunningFor, maxKeep))
 			if s, ok := sampleFromCommandResult(spec, readings, now, began); ok {
@@ -48,24 +48,24 @@ func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[strin
 
 // sampleFromCommandResult converts the latest result of a sense's command into an API sample: a number, a text or a failure. It
 // returns false if the sense has only just started and has no result yet.
-func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]reflexes.Reading, now, startedAt reflexes.Uptime) (_ api.SenseSample, ok bool) {
+func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]reflexes.Reading, now, startedAt reflexes.Uptime) (_ peerapi.SenseSample, ok bool) {
 	status, value, text := readings[reflexes.SenseOK], readings[reflexes.SenseValue].Value, readings[reflexes.SenseText].Value
 	timeout := spec.Timeout.Std() + firstReadingDelay
 	switch cause := readings[reflexes.SenseError].Value; {
 	case !status.Value.Known() && cause.Known():
-		return api.SenseSample{Failed: "its command cannot be started: " + cause.AsString()}, true
+		return peerapi.SenseSample{Failed: "its command cannot be started: " + cause.AsString()}, true
 	case !status.Value.Known():
-		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-startedAt > timeout
+		return peerapi.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-startedAt > timeout
 	case now-status.At > 2*spec.Every.Std()+timeout:
-		return api.SenseSample{Failed: "its last reading is outdated"}, true
+		return peerapi.SenseSample{Failed: "its last reading is outdated"}, true
 	case status.Value != reflexes.Bool(true):
-		return api.SenseSample{Failed: "its command failed or timed out"}, true
+		return peerapi.SenseSample{Failed: "its command failed or timed out"}, true
 	case value.Known():
-		return api.SenseSample{Value: value.AsFloat()}, true
+		return peerapi.SenseSample{Value: value.AsFloat()}, true
 	case text.Known():
-		return api.SenseSample{Text: text.AsString()}, true
+		return peerapi.SenseSample{Text: text.AsString()}, true
 	}
-	return api.SenseSample{Failed: "its command printed nothing"}, true
+	return peerapi.SenseSample{Failed: "its command printed nothing"}, true
 }
 
 // senseKeepAlive keeps a user-defined sense running for a limited time, even if no rule needs it.

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -60,16 +60,16 @@ func TestCommandResultIsConvertedToASample(t *testing.T) {
 	for _, c := range []struct {
 		facts map[reflexes.VarID]reflexes.Reading
 		now   time.Duration
-		want  api.SenseSample
+		want  peerapi.SenseSample
 	}{
 		{
 			map[reflexes.VarID]reflexes.Reading{reflexes.SenseError: {Value: reflexes.Text("no such user")}},
-			time.Second, api.SenseSample{Failed: "its command cannot be started: no such user"},
+			time.Second, peerapi.SenseSample{Failed: "its command cannot be started: no such user"},
 		},
-		{nil, 7 * time.Second, api.SenseSample{Failed: "its command cannot be started; see the agent's log"}},
-		{ran, 0, api.SenseSample{Failed: "its command printed nothing"}},
-		{read, 25 * time.Second, api.SenseSample{Value: 3}},
-		{read, 27 * time.Second, api.SenseSample{Failed: "its last reading is outdated"}},
+		{nil, 7 * time.Second, peerapi.SenseSample{Failed: "its command cannot be started; see the agent's log"}},
+		{ran, 0, peerapi.SenseSample{Failed: "its command printed nothing"}},
+		{read, 25 * time.Second, peerapi.SenseSample{Value: 3}},
+		{read, 27 * time.Second, peerapi.SenseSample{Failed: "its last reading is outdated"}},
 	} {
 		if got, ok := sampleFromCommandResult(spec, c.facts, c.now, 0); !ok || got != c.want {
 			t.Errorf("at %s: got %+v, %t, want %+v", c.now, got, ok, c.want)

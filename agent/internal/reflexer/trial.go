@@ -10,7 +10,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -19,8 +21,8 @@ import (
 var errNewCommand = errors.New("its command is not applied yet, so it was not run")
 
 // Try returns what rules would do on this host if they were applied now. It takes no action.
-func (r *Runtime) Try(ctx context.Context, req api.HostTrialRequest) (api.HostTrial, error) {
-	judge, err := api.NewJudge()
+func (r *Runtime) Try(ctx context.Context, req peerapi.HostTrialRequest) (api.HostTrial, error) {
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return api.HostTrial{}, err
 	}
@@ -64,7 +66,7 @@ func (r *Runtime) tryRule(ctx context.Context, rule *reflexes.Rule, readings []r
 	var states []reflexes.Explanation
 	answered = r.loop.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Uptime) { states = e.Try(now, rule, readings) })
 	for _, state := range states {
-		shown := api.ShowTarget(state)
+		shown := admit.ShowTarget(state)
 		frozen, _ := r.cfg.Freeze.FreezeState().IsAppFrozen(appOf(state.Target))
 		verdict := verdictOf(rule, state, trial.Unable != "", frozen)
 		target := api.TargetTrial{Target: shown.Target, Verdict: verdict, Action: shown.Next, Facts: shown.Facts}
@@ -98,7 +100,7 @@ func verdictOf(rule *reflexes.Rule, state reflexes.Explanation, unable, frozen b
 }
 
 // readSensesOnce takes one reading of each sense that the rules read, where this host would allow it to the applied rules.
-func (r *Runtime) readSensesOnce(ctx context.Context, req api.HostTrialRequest, rules []*reflexes.Rule) []reflexes.Reading {
+func (r *Runtime) readSensesOnce(ctx context.Context, req peerapi.HostTrialRequest, rules []*reflexes.Rule) []reflexes.Reading {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.SenseTimeoutMS)*time.Millisecond)
 	defer cancel()
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -63,7 +64,7 @@ func (r *Runtime) RulesNeedingAttention() []api.ReflexTrouble {
 			add(api.ReflexTrouble{Reflex: baseRuleName(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
 		}
 	}
-	return api.BoundReflexTroubles(list)
+	return admit.BoundReflexTroubles(list)
 }
 
 // reportCordons calls Config.Cordon with the names of the rules that cordon this host. It strips the internal rollout suffix

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // callerLocal marks a forwarded request that came from an agent's local socket.
@@ -38,7 +39,7 @@ func callerOf(r *http.Request) (caller, error) {
 	if peer.Role == trust.RoleToken || peer.Role == trust.RoleWorker { // these may not forward requests for others
 		return caller{peer: peer}, nil
 	}
-	return caller{peer: peer, via: r.Header.Get(api.HeaderCaller)}, nil
+	return caller{peer: peer, via: r.Header.Get(wire.HeaderCaller)}, nil
 }
 
 // token returns the id of the operator's token, if the original caller logged in with one.
@@ -122,7 +123,7 @@ func (a *accessControl) removedHostAssignments(r *http.Request) (state.HostAssig
 	}
 	assigned, ok := node.State().AssignmentsOfRemovedHost(mesh.CertID(r.TLS.PeerCertificates[0]))
 	assigned.Term = node.Status().Term
-	return assigned, ok && assigned.Host == r.URL.Query().Get("host") && r.Header.Get(api.HeaderCaller) == ""
+	return assigned, ok && assigned.Host == r.URL.Query().Get("host") && r.Header.Get(wire.HeaderCaller) == ""
 }
 
 // requireHost returns the caller of r, with an error unless the caller is the named host's agent. A voter may have forwarded

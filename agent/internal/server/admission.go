@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -33,7 +34,7 @@ type admittedRequest struct {
 
 // admit runs all checks of a declaration that the Raft state machine does not make itself. Both plan and apply call it.
 func (aa *appsAPI) admit(r *http.Request, st *state.State, req api.ApplyRequest) (a admittedRequest, err error) {
-	if a.intents, err = api.CheckIntents(req.Intents); err != nil {
+	if a.intents, err = admit.CheckIntents(req.Intents); err != nil {
 		return a, err
 	}
 	if err := cmp.Or(checkDeclarationAccess(r, st, req, a.intents), checkProjectTakeover(st, req),
@@ -42,7 +43,7 @@ func (aa *appsAPI) admit(r *http.Request, st *state.State, req api.ApplyRequest)
 	}
 
 	if slices.ContainsFunc(a.intents.Apps, func(app intent.App) bool { b, _ := app.Backup(); return b.AtHome() }) {
-		if err := api.CheckBackupsAreReliable(a.intents.Apps, st, aa.view.leader.Observations(st)); err != nil {
+		if err := admit.CheckBackupsAreReliable(a.intents.Apps, st, aa.view.leader.Observations(st)); err != nil {
 			return a, err
 		}
 	}
@@ -85,19 +86,19 @@ func (a admittedRequest) warnings(r *http.Request, st *state.State, obs state.Ob
 			w.EarlierData = append(w.EarlierData, h.String())
 		}
 	}
-	w.BackupWarnings = api.BackupWarnings(a.intents, st, obs)
-	w.LinkWarnings = api.LinkWarnings(a.intents, st)
+	w.BackupWarnings = admit.BackupWarnings(a.intents, st, obs)
+	w.LinkWarnings = admit.LinkWarnings(a.intents, st)
 	w.UpdateWarnings = append(planner.MemberWarnings(st, a.intents), planner.UpdateDowntimeWarnings(st, a.intents)...)
 
 	if obs.Settled { // until all hosts have reported, some labels are not known
-		w.UnknownLabels = api.UnknownLabels(a.intents, obs)
+		w.UnknownLabels = admit.UnknownLabels(a.intents, obs)
 	}
-	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.intents, st)...)
+	w.UnknownLabels = append(w.UnknownLabels, admit.UnknownPlaces(a.intents, st)...)
 	var hosts []string
 	for h := range st.EachHost() {
 		hosts = append(hosts, h.Name)
 	}
-	w.Warnings, err = api.WarningsOnHosts(a.intents, st.DeclarationsInSet(""), hosts)
+	w.Warnings, err = admit.WarningsOnHosts(a.intents, st.DeclarationsInSet(""), hosts)
 	return w, err
 }
 
@@ -105,7 +106,7 @@ func (a admittedRequest) warnings(r *http.Request, st *state.State, obs state.Ob
 func warningLines(w api.ApplyResponse) []string {
 	lines := slices.Concat(w.HostWarnings, w.EarlierData, w.UnknownLabels, w.BackupWarnings, w.LinkWarnings, w.UpdateWarnings)
 	for _, finding := range w.Warnings {
-		lines = append(lines, api.WarningText(finding))
+		lines = append(lines, admit.WarningText(finding))
 	}
 	return lines
 }

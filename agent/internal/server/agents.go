@@ -18,6 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -45,7 +47,7 @@ type agentsAPI struct {
 // postReport takes a host's report at the leader. Only the host itself may
 // report for it.
 func (aa *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
-	var rep api.Report
+	var rep peerapi.Report
 	if err := decodeFromAgent(body, &rep); err != nil {
 		return nil, err
 	}
@@ -66,7 +68,7 @@ func (aa *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 // postReportChanges receives a host's report in the form of a diff. Only the leader accepts it. Other hosts reject it
 // instead of relaying it, and the sender then sends a full report.
 func (aa *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
-	var changes api.ReportChanges
+	var changes peerapi.ReportChanges
 	if err := decodeFromAgent(body, &changes); err != nil {
 		return nil, err
 	}
@@ -87,7 +89,7 @@ func (aa *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error
 
 // relayReport forwards a report to the leader, for a host that cannot reach the leader directly. The leader does not see the
 // original sender's certificate, so it trusts only voters to relay reports.
-func (aa *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
+func (aa *agentsAPI) relayReport(r *http.Request, rep peerapi.Report) (any, error) {
 	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", aa.self.Name)
 	node := aa.raft.Node()
 	if node == nil || forwardingHops(r) > 0 {
@@ -112,11 +114,11 @@ func (aa *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	}
 	defer resp.Body.Close()
 
-	var ack api.ReportAck
-	if resp.StatusCode >= http.StatusMultipleChoices || json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&ack) != nil {
+	var ack peerapi.ReportAck
+	if resp.StatusCode >= http.StatusMultipleChoices || json.NewDecoder(io.LimitReader(resp.Body, wire.MaxBody)).Decode(&ack) != nil {
 		return nil, errNotLeader
 	}
-	return api.ReportAck{Relayed: true, EveryMS: ack.EveryMS, GossipStep: ack.GossipStep, MeshTime: ack.MeshTime}, nil
+	return peerapi.ReportAck{Relayed: true, EveryMS: ack.EveryMS, GossipStep: ack.GossipStep, MeshTime: ack.MeshTime}, nil
 }
 
 // getAssignments is the blocking read of a host's assignments, served by any voter in contact
@@ -167,7 +169,7 @@ func (aa *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 
 // postStartOrStopRaft starts or stops this host's Raft server at the leader's request.
 func (aa *agentsAPI) postStartOrStopRaft(r *http.Request, body []byte) (any, error) {
-	var req api.VoterRequest
+	var req peerapi.VoterRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -197,7 +199,7 @@ func (aa *agentsAPI) postStartOrStopRaft(r *http.Request, body []byte) (any, err
 // postDuplicateName answers a host that cannot join gossip because its name is taken. The host that has the name answers
 // with its identity; any other host forwards the request to that one.
 func (aa *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error) {
-	var req api.Duplicate
+	var req peerapi.Duplicate
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -218,17 +220,17 @@ func (aa *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error
 	if at, err := netip.ParseAddrPort(req.Addr); err == nil && req.ID == aa.self.ID() && req.Life != aa.self.Life {
 		aa.host.NoteDuplicate(at.String(), req.Over)
 	}
-	return api.Duplicate{Host: aa.self.Name, ID: aa.self.ID(), Life: aa.self.Life, Addr: aa.self.Addr()}, nil
+	return peerapi.Duplicate{Host: aa.self.Name, ID: aa.self.ID(), Life: aa.self.Life, Addr: aa.self.Addr()}, nil
 }
 
-func (aa *agentsAPI) relayDuplicateName(r *http.Request, c caller, req api.Duplicate) (any, error) {
+func (aa *agentsAPI) relayDuplicateName(r *http.Request, c caller, req peerapi.Duplicate) (any, error) {
 	h, known := gossip.Find(aa.pool.Members(), req.Host)
 	if !c.isHost(req.Host) || !known || h.Status != gossip.StatusAlive || h.Tags[mesh.TagMesh] == "" {
 		return nil, api.Errorf(api.CodeNotFound, "look for a duplicate of host %s: it is not alive", clip.Text(req.Host))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	var a api.Duplicate
+	var a peerapi.Duplicate
 	err := aa.connections.ClientForMember(h).Post(ctx, "/v1/duplicate", nil, req, &a)
 	return a, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
@@ -74,7 +75,7 @@ func (aa *appsAPI) declare(r *http.Request, st *state.State, req api.ApplyReques
 	}
 
 	intents := admitted.intents
-	far, err := api.Far(intents)
+	far, err := admit.Far(intents)
 	if err != nil {
 		return nil, err
 	}
@@ -245,7 +246,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 
 	intents := admitted.intents
-	scenario, err := req.WhatIf(st.DisambiguateCronDays(intents), aa.view.voterNames())
+	scenario, err := admit.WhatIfOf(req, st.DisambiguateCronDays(intents), aa.view.voterNames())
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // A batch runs the handler of each operation with a draft in its context. The handler checks rights and consents as it does
@@ -85,7 +86,7 @@ func (aa *appsAPI) postBatch(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &draft{state: state, requestID: r.Header.Get(api.HeaderRequest), revisions: slices.Repeat([]uint64{state.Revision()}, len(req.Operations))}
+	d := &draft{state: state, requestID: r.Header.Get(wire.HeaderRequest), revisions: slices.Repeat([]uint64{state.Revision()}, len(req.Operations))}
 	begun := state.HasAccepted(d.requestID) // whether an earlier leader has committed the request, or a part of it
 	for i := range req.Operations {
 		begun = begun || state.HasAccepted(d.requestIDOf(i))
@@ -213,7 +214,7 @@ func (aa *appsAPI) commitAll(r *http.Request, d *draft) (committed int, _ error)
 	}
 	r = r.Clone(context.WithoutCancel(r.Context())) // all entries follow, even if the client goes away
 	for i, cmd := range d.commands {
-		r.Header.Set(api.HeaderRequest, d.requestIDOf(d.changing[i]))
+		r.Header.Set(wire.HeaderRequest, d.requestIDOf(d.changing[i]))
 		res, err := commit(r, aa.raft, cmd)
 		if err != nil {
 			return i, err

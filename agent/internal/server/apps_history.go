@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 )
 
 // getHistory lists the versions in an app's history, the newest first.
@@ -107,7 +108,7 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if node := aa.raft.Node(); node != nil {
 		if app, ok := withDraft(r.Context(), node.State()).App(name); ok {
 			out.SecretWarnings = api.SecretRollbackWarnings(before.Spec, app.Spec)
-			out.Versions[name], out.BackupWarnings = app.Version, api.ProtectionWarnings(before.Spec, app.Spec)
+			out.Versions[name], out.BackupWarnings = app.Version, admit.ProtectionWarnings(before.Spec, app.Spec)
 			out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
 		}
 	}

@@ -15,8 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // postBackup asks for a backup of each copy of an app, or of one.
@@ -47,7 +49,7 @@ func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 
 	// Drop the idempotency key, because it can cover only one Raft command and there is one for each copy. A retried request
 	// therefore starts the proofs again.
-	r.Header.Del(api.HeaderRequest)
+	r.Header.Del(wire.HeaderRequest)
 	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
 	for _, o := range proofs {
 		res, err := commit(r, aa.raft, state.Command{BeginOneOff: &o})
@@ -398,7 +400,7 @@ func chooseBackups(
 	_ = saved.UnmarshalText([]byte(list[0].Copy)) // if this is not a copy's name, the lookups below simply find nothing
 	app, _ := state.App(saved.App)
 	home, _ := app.DataLocation(saved.N)
-	if series, doubt := api.ChooseSeries(list, cmp.Or(state.HistoryIDForDumps(app), home.Lineage), choice.At); len(series) > 0 {
+	if series, doubt := series.ChooseSeries(list, cmp.Or(state.HistoryIDForDumps(app), home.Lineage), choice.At); len(series) > 0 {
 		return series, doubt, nil
 	}
 	return nil, ambiguity, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)",

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // backupFilesAPI lists and sends the files in backups.
@@ -38,18 +39,18 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	defer abortBodyReadsOnCancel(r.Context(), w)()
 	start, key, err := readBackupFilesRequest(r)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
 	state, err := a.apps.raft.LinearizableState(r.Context())
 	if err != nil {
-		api.WriteError(w, mesh.APIError(err))
+		wire.WriteError(w, mesh.APIError(err))
 		return
 	}
 	series, doubt, err := a.apps.findBackups(r, state, key, start.Backup)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
@@ -64,11 +65,11 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	w.WriteHeader(http.StatusOK)
 	writeHead := func(queued bool) {
 		// an error here shows again at the next write
-		_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt, Queued: queued})
+		_ = wire.WriteJSONFrame(flushingWriter{w}, wire.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt, Queued: queued})
 	}
 
 	var end api.CpEnd
-	out := bufio.NewWriterSize(api.FrameWriter{W: contextWriter{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
+	out := bufio.NewWriterSize(wire.FrameWriter{W: contextWriter{r.Context(), w}, Kind: wire.FrameStdout}, 128<<10)
 	request := backups.FilesRequest{Backup: b, Path: start.Path, List: start.List, Accepted: writeHead}
 	if end.Skipped, err = a.apps.backups.ReadFiles(r.Context(), state, request, out); err == nil {
 		err = out.Flush()
@@ -78,14 +79,14 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	} else if err != nil {
 		end.Error = "backup target " + b.Target + ": " + backupTargetErrorText(r, err.Error())
 	}
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // an error only means that the client has disconnected
+	_ = wire.WriteJSONFrame(flushingWriter{w}, wire.FrameEnd, end) // an error only means that the client has disconnected
 }
 
 // readBackupFilesRequest reads the first frame of the request body. It also returns a copy key for the app in the URL path,
 // which is the app that the caller's rights were checked for.
 func readBackupFilesRequest(r *http.Request) (req api.BackupFilesStart, key topology.CopyKey, _ error) {
-	kind, first, err := api.ReadFrame(r.Body)
-	if err != nil || kind != api.FrameStart || json.Unmarshal(first, &req) != nil {
+	kind, first, err := wire.ReadFrame(r.Body)
+	if err != nil || kind != wire.FrameStart || json.Unmarshal(first, &req) != nil {
 		return req, key, api.Errorf(api.CodeInvalid, "read a backup: the request names none")
 	}
 	key.App, req.Path = r.PathValue("app"), cmp.Or(string(req.RawPath), req.Path)

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -48,13 +49,13 @@ func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	defer abortBodyReadsOnCancel(r.Context(), w)()
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
-		api.WriteError(w, api.Invalid(err))
+		wire.WriteError(w, api.Invalid(err))
 		return
 	}
 	var start api.CpStart
-	kind, first, err := api.ReadFrame(r.Body)
-	if err != nil || kind != api.FrameStart || json.Unmarshal(first, &start) != nil {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "copy files of %s: the request names no path", id))
+	kind, first, err := wire.ReadFrame(r.Body)
+	if err != nil || kind != wire.FrameStart || json.Unmarshal(first, &start) != nil {
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "copy files of %s: the request names no path", id))
 		return
 	}
 
@@ -70,14 +71,14 @@ func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 
 	end := api.CpEnd{Owners: start.Owners}
 	if start.Into && start.Fill != "" {
-		err = a.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
+		err = a.data.FillVolume(r.Context(), id, start.Fill, &wire.CpReader{R: r.Body})
 		end.Exists = errors.Is(err, volumes.ErrVolumeExists)
 	} else if start.Into && start.Owners {
-		err = a.data.WriteFilesPreservingOwners(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
+		err = a.data.WriteFilesPreservingOwners(r.Context(), id, start.Path, &wire.CpReader{R: r.Body})
 	} else if start.Into {
-		err = a.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
+		err = a.data.WriteFiles(r.Context(), id, start.Path, &wire.CpReader{R: r.Body})
 	} else {
-		out := bufio.NewWriterSize(api.FrameWriter{W: contextWriter{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
+		out := bufio.NewWriterSize(wire.FrameWriter{W: contextWriter{r.Context(), w}, Kind: wire.FrameStdout}, 128<<10)
 		if end.Skipped, err = a.data.ReadFiles(r.Context(), id, start.Path, out); err == nil {
 			err = out.Flush()
 		}
@@ -86,7 +87,7 @@ func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		end.Error = err.Error()
 	}
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameEnd, end) // an error only means that the client has disconnected
+	_ = wire.WriteJSONFrame(flushingWriter{w}, wire.FrameEnd, end) // an error only means that the client has disconnected
 	if start.Into {
 		_, _ = io.Copy(io.Discard, r.Body) // read the rest of the upload, or the client's write fails and it may miss the answer
 	}

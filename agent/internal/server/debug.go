@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -65,7 +66,7 @@ func (d *debugAPI) getHost(w http.ResponseWriter, r *http.Request) {
 	if r.PathValue("host") == d.cfg.Mesh.Self.Name {
 		d.dispatcher.onThisHost(d.getFiles)(w, r)
 	} else if err := d.forward(w, r); err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 	}
 }
 

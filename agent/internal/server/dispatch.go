@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // maxHops bounds how often a request is forwarded: from an agent to a voter, from there to
@@ -46,7 +47,7 @@ func (d *dispatcher) onThisHost(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return
 		}
 		v, err := h(r, body)
@@ -60,7 +61,7 @@ func (d *dispatcher) atLeader(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return
 		}
 		hops := forwardingHops(r)
@@ -75,7 +76,7 @@ func (d *dispatcher) atLeader(h handler) http.HandlerFunc {
 				cancel()
 			}
 			if !d.awaitLeader(ctx) {
-				api.WriteError(w, preferDeniedError(r, d.noLeaderError(lostQuorum)))
+				wire.WriteError(w, preferDeniedError(r, d.noLeaderError(lostQuorum)))
 				return
 			}
 		}
@@ -116,7 +117,7 @@ func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	}
 
 	if hops >= maxHops {
-		api.WriteError(w, d.host.NoLeader())
+		wire.WriteError(w, d.host.NoLeader())
 		return true, nil
 	}
 
@@ -140,7 +141,7 @@ func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Quorum != nil {
 			lostQuorum = refusal.Quorum
 		} else if err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return true, nil
 		}
 		if resp != nil {
@@ -158,13 +159,13 @@ func forwardingHops(r *http.Request) int {
 	if err != nil || !c.peer.IsHost() {
 		return 0
 	}
-	hops, _ := strconv.Atoi(r.Header.Get(api.HeaderHops))
+	hops, _ := strconv.Atoi(r.Header.Get(wire.HeaderHops))
 	return max(hops, 0)
 }
 
 // isRepeatable reports whether r is a read or has an idempotency key.
 func isRepeatable(r *http.Request) bool {
-	return r.Method == http.MethodGet || r.Header.Get(api.HeaderRequest) != ""
+	return r.Method == http.MethodGet || r.Header.Get(wire.HeaderRequest) != ""
 }
 
 // forwardTo forwards the request to the agent at addr and returns its response. A result of nil, nil means that the caller
@@ -176,7 +177,7 @@ func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 		return nil, err
 	}
 	resp, err := d.transportFor(r).RoundTrip(req.WithContext(ctx))
-	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
+	if err == nil && resp.Header.Get(wire.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
 		return resp, nil
 	}
 	if err == nil && resp.StatusCode != http.StatusServiceUnavailable {
@@ -189,7 +190,7 @@ func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 	case err == nil:
 		defer resp.Body.Close()
 		var refusal api.Error
-		if json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&refusal) == nil && refusal.Quorum != nil {
+		if json.NewDecoder(io.LimitReader(resp.Body, wire.MaxBody)).Decode(&refusal) == nil && refusal.Quorum != nil {
 			return nil, &refusal
 		}
 		return nil, nil
@@ -211,7 +212,7 @@ func (d *dispatcher) transportFor(r *http.Request) *http.Transport {
 // copyResponse copies another agent's response to w.
 func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	defer resp.Body.Close()
-	for _, k := range []string{"Content-Type", api.HeaderHost, api.HeaderLeaderless, headerCursor} {
+	for _, k := range []string{"Content-Type", wire.HeaderHost, wire.HeaderLeaderless, headerCursor} {
 		if v := resp.Header.Get(k); v != "" {
 			w.Header().Set(k, v)
 		}
@@ -231,10 +232,10 @@ func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set(api.HeaderHops, strconv.Itoa(hops))
+	req.Header.Set(wire.HeaderHops, strconv.Itoa(hops))
 	setCallerHeaders(req, r, c)
-	if id := r.Header.Get(api.HeaderRequest); id != "" {
-		req.Header.Set(api.HeaderRequest, id)
+	if id := r.Header.Get(wire.HeaderRequest); id != "" {
+		req.Header.Set(wire.HeaderRequest, id)
 	}
 	return req, nil
 }
@@ -249,13 +250,13 @@ func (d *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err 
 			w.Header().Set(headerCursor, c.cursor)
 			v = c.value
 		}
-		api.WriteJSON(w, http.StatusOK, v)
+		wire.WriteJSON(w, http.StatusOK, v)
 	default:
 		err = preferDeniedError(r, mesh.APIError(err))
 		if api.CodeOf(err) == api.CodeInternal && r.Context().Err() == nil {
 			d.log.Log(r.Context(), slog.LevelWarn, "request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 	}
 }
 

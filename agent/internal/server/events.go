@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // eventsAPI serves events from the recorders of this host and of the other hosts.
@@ -72,7 +73,7 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
@@ -83,12 +84,12 @@ func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 		from = min(q.after+1, from)
 	case !q.since.IsZero() || !q.follow:
 		if from, err = a.recorder.Since(q.since); err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return
 		}
 	}
 
-	w.Header().Set(api.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
+	w.Header().Set(wire.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
 	out, rights := newLineWriter(w), rightsOf(r)
 	yield := func(e events.Event) bool {
 		return !q.filter.Match(e) || !maySeeEvent(rights, e) || out.putJSON(e)
@@ -109,7 +110,7 @@ func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	if q.follow {
@@ -118,7 +119,7 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	}
 
 	for _, host := range a.awaitGossipMembers(r.Context()) {
-		w.Header().Add(api.HeaderMissing, host)
+		w.Header().Add(wire.HeaderMissing, host)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	var reading sync.WaitGroup
@@ -138,11 +139,11 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	answers := map[string]bool{}
 	for _, src := range sources {
 		if answers[src.host] = <-src.open; !answers[src.host] {
-			w.Header().Add(api.HeaderMissing, src.host)
+			w.Header().Add(wire.HeaderMissing, src.host)
 		}
 	}
 
-	if a.shouldReadStream(w.Header().Get(api.HeaderMissing) != "") {
+	if a.shouldReadStream(w.Header().Get(wire.HeaderMissing) != "") {
 		src := newEventSource("")
 		sources = append(sources, src)
 		reading.Go(func() { src.readStream(ctx, a, q, answers) })
@@ -152,7 +153,7 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(rights, e) || out.putJSON(e) }) {
 		for _, src := range sources {
 			if src.broken {
-				w.Header().Add(http.TrailerPrefix+api.HeaderMissing, src.host)
+				w.Header().Add(http.TrailerPrefix+wire.HeaderMissing, src.host)
 			}
 		}
 	}
@@ -198,7 +199,7 @@ func newEventSource(host string) *eventSource {
 }
 
 // read streams a host's stored events into src.events, and closes that channel when they end or ctx is cancelled.
-func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Values) {
+func (src *eventSource) read(ctx context.Context, client *wire.Client, q url.Values) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	late := time.AfterFunc(sourceOpenTimeout, cancel)
@@ -321,7 +322,7 @@ func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 			q = catchUpQuery()
 		}
 		err := a.connections.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
-			if seq := h.Get(api.HeaderSeq); seq != "" {
+			if seq := h.Get(wire.HeaderSeq); seq != "" {
 				q = queryWith(q, "after", seq)
 			}
 		}, func(line []byte) bool {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestStoredEventsOfSeveralHostsAreMergedInTimeOrder(t *testing.T) {
@@ -42,7 +42,7 @@ func TestHostWhoseEventStreamBreaksIsReportedAsMissing(t *testing.T) {
 	}))
 	defer broken.Close()
 	src := newEventSource("h1")
-	go src.read(t.Context(), api.New(broken.URL, http.DefaultTransport, "h1"), nil)
+	go src.read(t.Context(), wire.New(broken.URL, http.DefaultTransport, "h1"), nil)
 	if !<-src.open {
 		t.Fatal("not opened")
 	}
@@ -51,7 +51,7 @@ func TestHostWhoseEventStreamBreaksIsReportedAsMissing(t *testing.T) {
 	}
 	gone := newEventSource("h2")
 	broken.Close()
-	go gone.read(t.Context(), api.New(broken.URL, http.DefaultTransport, "h2"), nil)
+	go gone.read(t.Context(), wire.New(broken.URL, http.DefaultTransport, "h2"), nil)
 	if <-gone.open {
 		t.Error("a host that cannot be reached answers")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -43,12 +44,12 @@ func (a *outputAPI) relay(
 	defer abortBodyReads(w)
 	copies, _, err := a.locateCopies(r, "")
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	c, why := chooseCopy(copies)
 	if c.ID == "" {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", operation, r.PathValue("app"), why))
+		wire.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", operation, r.PathValue("app"), why))
 		return
 	}
 	a.relayTo(w, r, operation+" "+c.ID, c.Host, pathPrefix+c.ID)
@@ -59,12 +60,12 @@ func (a *outputAPI) relay(
 func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, host, path string) {
 	who, err := callerOf(r)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	m, ok := gossip.Find(a.pool.Members(), host)
 	if !ok {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", operation, clip.Text(host)))
+		wire.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", operation, clip.Text(host)))
 		return
 	}
 
@@ -79,7 +80,7 @@ func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, h
 	body, input := io.Pipe()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, body)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	setCallerHeaders(req, r, who)
@@ -100,12 +101,12 @@ func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, h
 
 	resp, err := a.connections.BulkTransportFor(m).RoundTrip(req)
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", operation, host, err))
+		wire.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", operation, host, err))
 		return
 	}
 	defer resp.Body.Close()
 
-	w.Header().Set(api.HeaderHost, host)
+	w.Header().Set(wire.HeaderHost, host)
 	w.WriteHeader(resp.StatusCode)
 	_ = http.NewResponseController(w).Flush() // send the headers now, because the command may print nothing for a long time
 	_, err = io.Copy(flushingWriter{w}, resp.Body)
@@ -168,14 +169,14 @@ func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
 
 	var start api.RunStart
-	kind, data, err := api.ReadFrame(r.Body)
-	if err != nil || kind != api.FrameStart && kind != api.FrameStartAs || json.Unmarshal(data, &start) != nil || len(start.Command) == 0 {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in %s: the request does not say what to run", id))
+	kind, data, err := wire.ReadFrame(r.Body)
+	if err != nil || kind != wire.FrameStart && kind != wire.FrameStartAs || json.Unmarshal(data, &start) != nil || len(start.Command) == 0 {
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in %s: the request does not say what to run", id))
 		return
 	}
 
@@ -189,7 +190,7 @@ func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 	out := &syncFrameWriter{w: flushingWriter{w}}
 	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
-	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
+	out.writeJSON(wire.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
 		func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 			return a.copies.Attach(ctx, id, c, copies.ExecOverrides{Env: start.Env, User: start.User})
 		}))

@@ -12,6 +12,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -24,13 +25,13 @@ type syncFrameWriter struct {
 func (f *syncFrameWriter) write(kind byte, data []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return api.WriteFrame(f.w, kind, data)
+	return wire.WriteFrame(f.w, kind, data)
 }
 
 func (f *syncFrameWriter) writeJSON(kind byte, v any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_ = api.WriteJSONFrame(f.w, kind, v) // an error only means that the client has disconnected
+	_ = wire.WriteJSONFrame(f.w, kind, v) // an error only means that the client has disconnected
 }
 
 // commandStreams holds both ends of a command's standard streams.
@@ -100,9 +101,9 @@ func runAttached(
 
 	var reading sync.WaitGroup
 	exited := make(chan struct{})
-	reading.Go(func() { copyOutput(std.out, exited, func(b []byte) error { return out.write(api.FrameStdout, b) }) })
+	reading.Go(func() { copyOutput(std.out, exited, func(b []byte) error { return out.write(wire.FrameStdout, b) }) })
 	if std.err != nil {
-		reading.Go(func() { copyOutput(std.err, exited, func(b []byte) error { return out.write(api.FrameStderr, b) }) })
+		reading.Go(func() { copyOutput(std.err, exited, func(b []byte) error { return out.write(wire.FrameStderr, b) }) })
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -135,18 +136,18 @@ func runAttached(
 func (s *commandStreams) feedInput(in io.Reader, onDisconnect func()) {
 	defer onDisconnect()
 	for {
-		kind, data, err := api.ReadFrame(in)
+		kind, data, err := wire.ReadFrame(in)
 		if err != nil {
 			return
 		}
 		switch kind {
-		case api.FrameStdin:
+		case wire.FrameStdin:
 			if len(data) > 0 {
 				_, _ = s.in.Write(data) // ignore errors, because a command may close its input
 			} else if s.terminal == "" {
 				s.in.Close()
 			}
-		case api.FrameSize:
+		case wire.FrameSize:
 			var size api.ExecSize
 			if s.terminal != "" && json.Unmarshal(data, &size) == nil {
 				s.resize(size)

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -61,7 +61,7 @@ func presumeCopiesWithoutAgent(st *topology.AppStatus, obs state.Observations) {
 
 // addFailingAppReport adds one ingress's count of failed requests to an app's status, which may be nil. The status shows
 // only one version. If the old and the new version both fail during a rollout, it shows the new one.
-func addFailingAppReport(st *topology.AppStatus, host string, f api.FailingReport) {
+func addFailingAppReport(st *topology.AppStatus, host string, f peerapi.FailingReport) {
 	if st == nil || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Ready && c.Version == f.Version }) {
 		return
 	}

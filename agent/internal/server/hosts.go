@@ -12,9 +12,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // The roles of a host as `hosts` shows them.
@@ -156,7 +159,7 @@ func (a *hostsAPI) describeHost(state *state.State, h state.Host, m gossip.Membe
 	if o.Cordon != "" {
 		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinWarnings([]string{r.Cordon.Why})}
 	}
-	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
+	line.NeverVoter, line.Reflexes = r.Voter == "never", admit.BoundReflexTroubles(r.Reflexes)
 	line.Addresses = floatingAddressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
 
 	switch {
@@ -234,12 +237,12 @@ func joinUnplacedReasons(stay []topology.Unplaced) string {
 }
 
 func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []state.MoveCopy) error {
-	request := r.Header.Get(api.HeaderRequest)
-	defer r.Header.Set(api.HeaderRequest, request)
+	request := r.Header.Get(wire.HeaderRequest)
+	defer r.Header.Set(wire.HeaderRequest, request)
 	for _, m := range moves {
 		// The idempotency key can cover only one command, so save it for the drain that follows. The moves need none,
 		// because a retry skips those already in progress.
-		r.Header.Del(api.HeaderRequest)
+		r.Header.Del(wire.HeaderRequest)
 		if _, err := commit(r, a.raft, state.Command{MoveCopy: &m}); err != nil {
 			return err
 		}
@@ -249,7 +252,7 @@ func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []state.MoveCopy) error
 
 // floatingAddressesAt lists the floating addresses that a host holds. A fresh report overrules the lease: the host may have
 // failed to add the address, or may be releasing it.
-func floatingAddressesAt(host string, held []state.HeldAddress, r api.Report, fresh bool) (out []api.HostAddress) {
+func floatingAddressesAt(host string, held []state.HeldAddress, r peerapi.Report, fresh bool) (out []api.HostAddress) {
 	for _, a := range held {
 		if a.Host == host && (!fresh || slices.Contains(r.Wants, a.Address)) {
 			out = append(out, api.HostAddress{Address: a.Address, Token: a.Token})

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
@@ -32,7 +33,7 @@ func (a *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return visibleImages(r, state, api.ImagesOf(state, obs)), nil
+	return visibleImages(r, state, admit.ImagesOf(state, obs)), nil
 }
 
 // reportWait is how long a new leader waits for the first reports of its hosts.

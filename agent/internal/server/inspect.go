@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // Inspector asks hosts whether they can run programs, and have files in directories.
@@ -18,11 +18,11 @@ type Inspector interface {
 
 // inspectAPI answers the leader's questions about this host.
 type inspectAPI struct {
-	inspect func(api.InspectRequest) api.Inspection
+	inspect func(peerapi.InspectRequest) peerapi.Inspection
 }
 
 func (a *inspectAPI) postInspect(_ *http.Request, body []byte) (any, error) {
-	var req api.InspectRequest
+	var req peerapi.InspectRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}

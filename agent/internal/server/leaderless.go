@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // leaderlessAPI answers reads that allow stale data (?stale=) while there is no leader. It uses the state of this host's
@@ -87,7 +88,7 @@ func (a *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h st
 	if api.CodeOf(err) == api.CodeNotFound { // only a leader can say that something does not exist
 		err = api.Errorf(api.CodeNoLeader, "%v; %s", err, mark.Trouble())
 	}
-	mark.Mark(w.Header())
+	wire.MarkLeaderless(mark, w.Header())
 	a.dispatcher.respond(w, r, v, err)
 }
 
@@ -195,7 +196,7 @@ func (a *leaderlessAPI) getSnapshot(_ *http.Request, st *state.State) (any, erro
 	b := state.Backup{State: st.WithoutSecrets(), Seen: seen, Voters: votersOf(a.router.Servers()), Saved: time.Now(), By: a.host.Version().Version}
 	var file bytes.Buffer
 	err := b.Write(&file)
-	return api.Snapshot{Data: file.Bytes()}, err
+	return wire.Snapshot{Data: file.Bytes()}, err
 }
 
 func (a *leaderlessAPI) noStateError(operation string) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/live"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
@@ -311,7 +312,7 @@ func (l *liveProgramsAPI) previewProgramOutput(
 	if !mayAccessLiveProgram(r, st, req.Set) {
 		return nil, nil, outOfScopeError(r, "plan live program "+req.Set)
 	}
-	intents, err := api.CheckIntents(*req.Intents)
+	intents, err := admit.CheckIntents(*req.Intents)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -323,7 +324,7 @@ func (l *liveProgramsAPI) previewProgramOutput(
 		State: st, Obs: obs, Program: state.Program{ProgramSpec: state.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
 		Intents: intents, Partial: req.Partial, HasData: l.runner.HasData(st), Rehearsal: true,
 	}, time.Now())
-	far, err := api.Far(v.Target)
+	far, err := admit.Far(v.Target)
 	return &state.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
@@ -98,12 +99,12 @@ func logQueryForCopy(q url.Values, c topology.CopyStatus) url.Values {
 func (a *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
 	opt, err := logOptions(logQueryForCopy(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: a.self.Name}))
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	out := newLineWriter(w)
@@ -144,7 +145,7 @@ const locateEvery = time.Second
 // some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
 func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	if _, err := logOptions(r.URL.Query()); err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	copies, cursor, err := a.locateCopies(r, "")
@@ -153,7 +154,7 @@ func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 		places, err = a.logSourcesOf(r, copies)
 	}
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 

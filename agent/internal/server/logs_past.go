@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
 
@@ -77,7 +78,7 @@ func (a *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 		err = api.Errorf(api.CodeInvalid, "logs: on one host, only a single copy can be followed")
 	}
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	p := newPastLogs(r.URL.Query())

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
@@ -49,7 +50,7 @@ func parseRunsQuery(r *http.Request) (q runsQuery, err error) {
 func (a *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	list := []api.Run{}
@@ -67,7 +68,7 @@ func (a *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 			})
 		}
 	}
-	api.WriteJSON(w, http.StatusOK, newestFirst(list))
+	wire.WriteJSON(w, http.StatusOK, newestFirst(list))
 }
 
 // storedCopies lists the copies of an app whose output this host has.
@@ -92,7 +93,7 @@ func newestFirst(list []api.Run) []api.Run {
 func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
@@ -111,9 +112,9 @@ func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 		list = withRecordedJobRun(list, st)
 	}
 	for _, host := range missing {
-		w.Header().Add(api.HeaderMissing, host)
+		w.Header().Add(wire.HeaderMissing, host)
 	}
-	api.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
+	wire.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
 }
 
 // runSkew is the clock skew that is tolerated when a host's record of a job run is matched with the leader's by start time.

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // maintenanceAPI begins, shows and cancels the reboot or upgrade of hosts, at the leader.
@@ -61,7 +62,7 @@ func (a *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 
 	obs.Voters = a.leader.Voters()
 	plan, refused := planner.PlanMaintenance(st, obs, begin)
-	repeated := !req.DryRun && st.Accepted(r.Header.Get(api.HeaderRequest)) // a retry of an accepted request; commit then returns the original result
+	repeated := !req.DryRun && st.Accepted(r.Header.Get(wire.HeaderRequest)) // a retry of an accepted request; commit then returns the original result
 	if refused != nil && !repeated {
 		return nil, mesh.Rejection(refused)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // meshAPI serves the settings, voters, joins and snapshots of the mesh.
@@ -130,7 +131,7 @@ func (ma *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 	out := api.MeshSet{MeshSettings: set}
 	for i, cmd := range cmds {
 		if i > 0 { // an idempotency key covers only one command
-			r.Header.Del(api.HeaderRequest)
+			r.Header.Del(wire.HeaderRequest)
 		}
 		res, err := commit(r, ma.raft, cmd)
 		if err != nil {

@@ -15,9 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // getSnapshot returns a consistent snapshot of the state and the observations. It omits the mesh's keys, because the
@@ -31,7 +33,7 @@ func (ma *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 	if err := b.Write(&file); err != nil {
 		return nil, err
 	}
-	return api.Snapshot{Data: file.Bytes()}, nil
+	return wire.Snapshot{Data: file.Bytes()}, nil
 }
 
 func (ma *meshAPI) snapshot(ctx context.Context) (state.Backup, error) {
@@ -70,7 +72,7 @@ func (ma *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 		return nil, err
 	}
 	ma.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
-	return api.Keys{Keys: keys}, nil
+	return wire.Keys{Keys: keys}, nil
 }
 
 func (ma *meshAPI) readKeys(ctx context.Context) (state.Trust, error) {
@@ -96,7 +98,7 @@ func (ma *meshAPI) readKeys(ctx context.Context) (state.Trust, error) {
 
 // postRestore restores the declarations of a backup, or previews the changes.
 func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
-	var req api.RestoreRequest
+	var req wire.RestoreRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
@@ -158,7 +160,7 @@ const restoreEntryTimeout = 2 * time.Minute
 func (ma *meshAPI) commitRestore(r *http.Request, st *state.State, restore state.Restore) (state.Result, error) {
 	commands := st.RestoreCommands(restore, rand.Text())
 	parts, last := commands[:len(commands)-1], commands[len(commands)-1]
-	if last.RequestID = r.Header.Get(api.HeaderRequest); st.HasAccepted(last.RequestID) {
+	if last.RequestID = r.Header.Get(wire.HeaderRequest); st.HasAccepted(last.RequestID) {
 		parts = nil // the last command only fetches the first result
 	}
 
@@ -182,7 +184,7 @@ func checkSnapshotIntents(c state.Restore) error {
 	for _, b := range c.HostBlocks {
 		in.Hosts = append(in.Hosts, b.Spec)
 	}
-	if err := api.CheckStored(in.Apps, in.Hosts); err != nil {
+	if err := admit.CheckStored(in.Apps, in.Hosts); err != nil {
 		return api.Errorf(api.CodeOf(err), "restore: the snapshot has intents that this version refuses: %s", strings.TrimSpace(err.Error()))
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -67,8 +68,8 @@ func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	var start api.RunStart
-	if kind, data, unread := api.ReadFrame(r.Body); err != nil || unread != nil || kind != api.FrameStart || json.Unmarshal(data, &start) != nil {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "the request does not say what to run"))
+	if kind, data, unread := wire.ReadFrame(r.Body); err != nil || unread != nil || kind != wire.FrameStart || json.Unmarshal(data, &start) != nil {
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "the request does not say what to run"))
 		return
 	}
 
@@ -88,9 +89,9 @@ func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
 		}))
 	}
-	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
+	o.Waits = func(why string) { _ = out.write(wire.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
 
-	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
+	out.writeJSON(wire.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
 		func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
 			return a.copies.RunOneOff(ctx, o, c)
 		}))

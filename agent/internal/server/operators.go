@@ -11,9 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -54,7 +56,7 @@ func operatorOfToken(state *state.State, id string, now time.Time) (api.Operator
 		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login",
 			t.Terms.Operator, id, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
 	}
-	op := api.OperatorOf(state, t)
+	op := admit.OperatorOf(state, t)
 	op.Expires = timeFromUnixMilli(t.Terms.Expires)
 	return op, nil
 }
@@ -143,7 +145,7 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, r
 		}
 	}
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
@@ -159,7 +161,7 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, r
 
 	h(w, r.WithContext(ctx))
 	if why := context.Cause(ctx); api.CodeOf(why) == api.CodeDenied {
-		w.Header().Set(http.TrailerPrefix+api.HeaderDenied, why.Error())
+		w.Header().Set(http.TrailerPrefix+wire.HeaderDenied, why.Error())
 	}
 }
 

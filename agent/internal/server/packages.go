@@ -19,6 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -71,10 +73,10 @@ func (pa *packagesAPI) putArtifact(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		err = artifactError(err)
 		pa.log.Debug("take package", "error", err)
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
-	api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: string(d), Hosts: []string{pa.self.Name}})
+	wire.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: string(d), Hosts: []string{pa.self.Name}})
 }
 
 func (pa *packagesAPI) receivePackage(w http.ResponseWriter, r *http.Request) (artifact.Digest, error) {
@@ -119,19 +121,19 @@ func (pa *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 		release, err = acquireSlot(r, pa.reads)
 	}
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	defer release()
 
 	f, err := pa.artifacts.Open(d)
 	if err != nil {
-		api.WriteError(w, artifactError(err))
+		wire.WriteError(w, artifactError(err))
 		return
 	}
 	defer f.Close()
 	if isReadOnlyCaller(r) && isSourceWithEnvFile(r.Context(), f) {
-		api.WriteError(w, envFileDenied(d))
+		wire.WriteError(w, envFileDenied(d))
 		return
 	}
 
@@ -189,7 +191,7 @@ func (pa *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	if !pa.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
 		for host, list := range pa.packagesByHost(r.Context()) {
 			m, _ := gossip.Find(pa.pool.Members(), host)
-			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
+			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l peerapi.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
 				err := pa.connections.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
@@ -230,9 +232,9 @@ func (pa *packagesAPI) getLocalArtifact(r *http.Request, _ []byte) (any, error) 
 
 // getLocalArtifacts lists the packages on this host.
 func (pa *packagesAPI) getLocalArtifacts(*http.Request, []byte) (any, error) {
-	out := []api.LocalArtifact{}
+	out := []peerapi.LocalArtifact{}
 	for _, i := range pa.artifacts.List() {
-		out = append(out, api.LocalArtifact{
+		out = append(out, peerapi.LocalArtifact{
 			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: pa.packages.Pinned(i.Digest),
 		})
 	}
@@ -252,7 +254,7 @@ func (pa *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
 	st := awaitPackage(ctx, pa.packages, d, r.URL.Query().Get("from"), false)
-	return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
+	return peerapi.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
 }
 
 // awaitPackage fetches a package, and waits until it has arrived, the fetch has failed for good, or ctx ends. With failFast,

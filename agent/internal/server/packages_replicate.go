@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // A host that is silent or stuck while it fetches a package is given up after lastHostTimeout, or after the shorter
@@ -152,7 +153,7 @@ func (pa *packagesAPI) storeOnHost(ctx context.Context, d artifact.Digest, sourc
 	}
 	lastProgress, sent := time.Now(), false
 	for {
-		var st api.ArtifactFetch
+		var st peerapi.ArtifactFetch
 		err := pa.connections.Client(t.addr).Post(ctx, "/v1/local/artifacts/"+string(d)+"/fetch", q, struct{}{}, &st)
 		switch {
 		case ctx.Err() != nil:
@@ -235,18 +236,18 @@ func (pa *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 }
 
 // packagesByHost asks all hosts for their packages, and omits hosts that do not answer.
-func (pa *packagesAPI) packagesByHost(ctx context.Context) map[string][]api.LocalArtifact {
+func (pa *packagesAPI) packagesByHost(ctx context.Context) map[string][]peerapi.LocalArtifact {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	out := map[string][]api.LocalArtifact{}
+	out := map[string][]peerapi.LocalArtifact{}
 	for _, h := range pa.pool.Members() {
 		if h.Status != gossip.StatusAlive {
 			continue
 		}
 		asking.Go(func() {
-			var list []api.LocalArtifact
+			var list []peerapi.LocalArtifact
 			if err := pa.connections.ClientForMember(h).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
 				pa.log.Debug("list packages", "host", h.Name, "error", err)
 				return
@@ -302,7 +303,7 @@ func (pa *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) 
 	var hosts []string
 	var failed []error
 	for host, list := range pa.packagesByHost(ctx) {
-		if !slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) }) {
+		if !slices.ContainsFunc(list, func(l peerapi.LocalArtifact) bool { return l.Digest == string(d) }) {
 			continue
 		}
 		m, _ := gossip.Find(pa.pool.Members(), host)

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // quorumAPI serves the recovery of a lost quorum.
@@ -29,7 +30,7 @@ func (a *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 		err = Decode(body, &req)
 	}
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 
@@ -46,7 +47,7 @@ func (a *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 		resp, err = a.connections.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
 	}
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeUnknown, "recover on host %s, which has the best log: %v; run the command again", best.Host, err))
+		wire.WriteError(w, api.Errorf(api.CodeUnknown, "recover on host %s, which has the best log: %v; run the command again", best.Host, err))
 		return
 	}
 	copyResponse(w, resp)

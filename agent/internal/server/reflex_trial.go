@@ -12,8 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -59,11 +61,11 @@ func checkTrial(req api.TrialRequest) (intent.Intents, error) {
 	if len(req.Rules) > state.MaxReflexes {
 		return intent.Intents{}, api.Errorf(api.CodeInvalid, "try %d reflexes: at most %d are tried at once; split the file", len(req.Rules), state.MaxReflexes)
 	}
-	checked, err := api.CheckIntents(intent.Intents{Senses: req.Senses})
+	checked, err := admit.CheckIntents(intent.Intents{Senses: req.Senses})
 	if err != nil {
 		return checked, err
 	}
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return checked, err
 	}
@@ -88,7 +90,7 @@ func checkTrial(req api.TrialRequest) (intent.Intents, error) {
 
 // postLocalTrial tries rules on this host, for the leader.
 func (ta *trialsAPI) postLocalTrial(r *http.Request, body []byte) (any, error) {
-	var req api.HostTrialRequest
+	var req peerapi.HostTrialRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -96,7 +98,7 @@ func (ta *trialsAPI) postLocalTrial(r *http.Request, body []byte) (any, error) {
 }
 
 func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *state.State, trial api.TrialRequest, newCommands bool, senseTimeout time.Duration) api.Trial {
-	req := api.HostTrialRequest{TrialRequest: trial, NewCommands: newCommands, SenseTimeoutMS: senseTimeout.Milliseconds()}
+	req := peerapi.HostTrialRequest{TrialRequest: trial, NewCommands: newCommands, SenseTimeoutMS: senseTimeout.Milliseconds()}
 	req.Senses = slices.Clone(req.Senses)
 	for _, stored := range state.Senses() {
 		if !slices.ContainsFunc(trial.Senses, func(s intent.Sense) bool { return s.Name == stored.Spec.Name }) {

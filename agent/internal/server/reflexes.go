@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -24,24 +25,24 @@ func (ra *reflexesAPI) getReflexRules(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return nil, err
 	}
 
 	out := []api.Reflex{}
 	for _, r := range state.Reflexes() {
-		out = append(out, api.ShowReflex(r.Spec, ""))
+		out = append(out, admit.ShowReflex(r.Spec, ""))
 	}
 	for _, a := range state.Apps() {
 		for _, r := range a.Spec.Reflexes {
-			out = append(out, api.ShowReflex(r, a.Spec.Name))
+			out = append(out, admit.ShowReflex(r, a.Spec.Name))
 		}
 	}
 
 	for i, r := range out {
 		if rule, err := judge.Rule(r.Declared, r.App); err == nil {
-			out[i].Describe(rule)
+			admit.DescribeReflex(&out[i], rule)
 		}
 		if st, ok := state.RuleRollout(api.RuleName(r.Name, r.App)); ok {
 			out[i].Stage = st.String() + stageWaitReason(ra.leader.Decision(), st.Rule)

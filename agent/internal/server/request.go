@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // handler serves a request, and returns a value to send as JSON.
@@ -20,14 +21,14 @@ type handler func(r *http.Request, body []byte) (any, error)
 
 // ReadBody reads the body of a request, up to the limit of its route.
 func ReadBody(r *http.Request) ([]byte, error) {
-	limit := int64(api.MaxBody)
+	limit := int64(wire.MaxBody)
 	switch r.URL.Path {
 	case "/v1/report", "/v1/report/changes":
-		limit = api.MaxReport
+		limit = wire.MaxReport
 	case "/v1/restore":
-		limit = api.MaxRestore
+		limit = wire.MaxRestore
 	}
-	if r.ContentLength > limit && limit == api.MaxRestore { // refuse at once, because reading that much takes long
+	if r.ContentLength > limit && limit == wire.MaxRestore { // refuse at once, because reading that much takes long
 		return nil, api.Errorf(api.CodeInvalid, "restore: the snapshot has %d MiB as JSON, the limit is %d MiB; nothing was changed; take an earlier snapshot",
 			r.ContentLength>>20, limit>>20)
 	}
@@ -72,7 +73,7 @@ func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd state.Command) (sta
 	if d, ok := r.Context().Value(draftKey{}).(*draft); ok {
 		return d.add(cmd)
 	}
-	cmd.RequestID = r.Header.Get(api.HeaderRequest)
+	cmd.RequestID = r.Header.Get(wire.HeaderRequest)
 	return commitWithin(r, raft, cmd, commitTimeout)
 }
 

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // uidKey is the context key of the user id at the other end of a connection to the local socket.
@@ -68,7 +68,7 @@ func requesterOf(r *http.Request) string {
 		return trust.RoleOperator + "/" + op.Name
 	}
 	c, err := callerOf(r)
-	switch named := r.Header.Get(api.HeaderUser); {
+	switch named := r.Header.Get(wire.HeaderUser); {
 	case err != nil:
 		return ""
 	case c.local:
@@ -82,8 +82,8 @@ func requesterOf(r *http.Request) string {
 
 // setCallerHeaders sets the headers of req, a request to another host, that name the original caller of r.
 func setCallerHeaders(req, r *http.Request, c caller) {
-	req.Header.Set(api.HeaderCaller, c.origin())
+	req.Header.Set(wire.HeaderCaller, c.origin())
 	if c.origin() == callerLocal {
-		req.Header.Set(api.HeaderUser, requesterOf(r))
+		req.Header.Set(wire.HeaderUser, requesterOf(r))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // routePermission is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
@@ -123,7 +124,7 @@ func (t *routeTable) HandleFunc(pattern string, required routePermission, h http
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		c, err := callerOf(r)
 		if err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return
 		}
 
@@ -140,7 +141,7 @@ func (t *routeTable) HandleFunc(pattern string, required routePermission, h http
 			err = t.workers.checkSocketRequest(pattern)
 		}
 		if err != nil {
-			api.WriteError(w, err)
+			wire.WriteError(w, err)
 			return
 		}
 		h(w, r)

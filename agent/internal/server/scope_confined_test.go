@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
 
@@ -27,7 +28,7 @@ func asOperator(w *statetest.World, id string, has topology.Rights) *http.Reques
 	has.Can = topology.CanWrite
 	token := state.PutToken{ID: id, Terms: &state.TokenTerms{Operator: id, Rights: has}}
 	w.Must(state.Command{PutToken: &token})
-	ctx := context.WithValue(w.T.Context(), operatorKey{}, api.OperatorOf(w.State, token))
+	ctx := context.WithValue(w.T.Context(), operatorKey{}, admit.OperatorOf(w.State, token))
 	return httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
 }
 
@@ -168,7 +169,7 @@ func TestImageNamesAreScopedToTheOperator(t *testing.T) {
 		wantRefusal(t, name, err, refusal)
 	}
 	list := func(by *http.Request) (names []string, limits map[string][]string) {
-		got := visibleImages(by, w.State, api.ImagesOf(w.State, state.Observations{}))
+		got := visibleImages(by, w.State, admit.ImagesOf(w.State, state.Observations{}))
 		for _, im := range got.Images {
 			names = append(names, im.Name)
 		}

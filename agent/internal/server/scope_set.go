@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -29,7 +30,7 @@ func tokenRights(r *http.Request, state *state.State) topology.Rights {
 func reloadOperatorRights(r *http.Request, state *state.State) api.Operator {
 	op, _ := operatorOf(r)
 	if t, ok := state.Token(op.ID); ok && t.IsOperatorToken() {
-		return api.OperatorOf(state, t)
+		return admit.OperatorOf(state, t)
 	}
 	return op
 }

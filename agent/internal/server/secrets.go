@@ -10,9 +10,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // secretsAPI sets, lists and deletes secrets for users, and serves keys and values to agents.
@@ -106,7 +109,7 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	}
 	resp.Changes = append(resp.Changes, cmd.Changes(st)...)
 	if value.Version != old.Current && !req.Rollback {
-		resp.BackupWarnings = api.PasswordWarnings(st, name)
+		resp.BackupWarnings = admit.PasswordWarnings(st, name)
 	}
 	for app, version := range cmd.Apps {
 		resp.Versions[app] = version
@@ -189,7 +192,7 @@ func (s *secretsAPI) deleteSecret(r *http.Request, _ []byte) (any, error) {
 
 // postValues returns the values of the secrets that the calling host's copies use.
 func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
-	var req api.SecretValuesRequest
+	var req peerapi.SecretValuesRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -201,7 +204,7 @@ func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
 
 // postKeys gives another Raft server the keys with which secrets are encrypted.
 func (s *secretsAPI) postKeys(r *http.Request, body []byte) (any, error) {
-	var req api.SecretKeysRequest
+	var req peerapi.SecretKeysRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -213,7 +216,7 @@ const maxKeyIDs = 16
 
 // postFetchKeys has this voter fetch the keys that encrypt secrets, and answers once it has them.
 func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
-	var req api.FetchSecretKeys
+	var req peerapi.FetchSecretKeys
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -234,7 +237,7 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 
 // restoreSecrets prepares the secrets of a snapshot for a restore: those that the mesh lacks are re-encrypted with its
 // current key. It returns the resulting restore command, and the names of the secrets that could not be decrypted.
-func (s *secretsAPI) restoreSecrets(r *http.Request, st *state.State, req api.RestoreRequest) (state.Restore, []string, error) {
+func (s *secretsAPI) restoreSecrets(r *http.Request, st *state.State, req wire.RestoreRequest) (state.Restore, []string, error) {
 	if len(req.Restore.Secrets) == 0 {
 		return req.Restore, nil, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
 )
@@ -18,10 +19,10 @@ func (s *secretsAPI) planSecretChanges(
 	r *http.Request, st *state.State, req api.ApplyRequest, intents intent.Intents,
 ) (map[string]state.SecretValue, []string, error) {
 	if _, foreign := forbiddenSecretValue(r, st, req.Secrets); foreign || len(req.Secrets) == 0 {
-		return req.PlannedSecrets(st, intents, nil)
+		return admit.PlannedSecrets(req, st, intents, nil)
 	}
 	_ = s.vault.Fetch(r.Context(), state.SecretsOf(st).Keys()) // on an error, a stored value that cannot be decrypted counts as changed
-	return req.PlannedSecrets(st, intents, s.vault.Equal)
+	return admit.PlannedSecrets(req, st, intents, s.vault.Equal)
 }
 
 // encryptChangedSecrets encrypts the secret values that an apply changes.

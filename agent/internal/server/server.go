@@ -27,7 +27,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
@@ -56,9 +58,9 @@ type Config struct {
 
 	Copies    Copies
 	Usage     ResourceUsageMeter
-	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
-	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for live programs
-	Inspect   func(api.InspectRequest) api.Inspection              // answers the questions of the Inspector about this host
+	Traffic   func(context.Context) ([]api.Traffic, error)                 // returns the request counters of this host's ingress
+	Sample    func(context.Context, peerapi.SampleRequest) peerapi.Samples // measures metrics on this host for live programs
+	Inspect   func(peerapi.InspectRequest) peerapi.Inspection              // answers the questions of the Inspector about this host
 	Inspector Inspector
 	Outputs   *output.Store // nil: the driver keeps no output
 	Data      *volumes.Manager
@@ -132,7 +134,7 @@ type HostReports interface {
 	LastSelected(app, port string) time.Time
 	// Complete rebuilds a host's full report by applying a diff to its last one. The last argument is the diff's encoded
 	// length in bytes. It returns false if the host must send a full report instead.
-	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
+	Complete(c peerapi.ReportChanges, hostID string, size int) (peerapi.Report, bool)
 	// Withdrawn returns the ready copies that get no new connections.
 	Withdrawn() names.CopiesOutOfRotation
 	// News returns a channel that is closed when Version rises.
@@ -143,11 +145,11 @@ type HostReports interface {
 
 // AgentRequestHandler answers the requests that agents send to the leader. The server has authorized them.
 type AgentRequestHandler interface {
-	Report(api.Report) api.ReportAck
-	RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]state.LeaseRef, error)
-	Permit(context.Context, api.PermitRequest) (api.Permit, error)
-	Lend(context.Context, api.LoanRequest) (api.LoanResponse, error)
-	Act(ctx context.Context, req api.ActRequest, key string) error
+	Report(peerapi.Report) peerapi.ReportAck
+	RenewLeases(ctx context.Context, req peerapi.LeaseRequest, hostID string) ([]state.LeaseRef, error)
+	Permit(context.Context, peerapi.PermitRequest) (peerapi.Permit, error)
+	Lend(context.Context, peerapi.LoanRequest) (peerapi.LoanResponse, error)
+	Act(ctx context.Context, req peerapi.ActRequest, key string) error
 }
 
 // Reflexes gives access to the self-healing rules that run on this host. Its methods return *api.Error values, which can be
@@ -159,7 +161,7 @@ type Reflexes interface {
 	// RulesNeedingAttention returns the reflexes of this host that need an operator's attention.
 	RulesNeedingAttention() []api.ReflexTrouble
 	// Try returns what rules would do on this host if they were applied now.
-	Try(context.Context, api.HostTrialRequest) (api.HostTrial, error)
+	Try(context.Context, peerapi.HostTrialRequest) (api.HostTrial, error)
 	Mute(api.ReflexMute) error
 	Reset(context.Context, api.ReflexAbout) error
 }
@@ -177,7 +179,7 @@ type Services interface {
 	// to them. The result is keyed by copy and then by port.
 	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
 	// TryLink sends datagrams to a host through the overlay link, and returns the size of the largest.
-	TryLink(host string, req api.TryLinkRequest) (mtu int, err error)
+	TryLink(host string, req peerapi.TryLinkRequest) (mtu int, err error)
 }
 
 // Copies runs the copies of this host.
@@ -235,9 +237,9 @@ func New(cfg Config) *Server {
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set(api.HeaderHost, s.host)
+	w.Header().Set(wire.HeaderHost, s.host)
 	if err := s.access.authorize(r); err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
 	s.mux.mux.ServeHTTP(w, r)

@@ -24,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -61,7 +62,7 @@ func (s *servicesAPI) getLocalEndpoints(r *http.Request, _ []byte) (any, error) 
 
 // postProbePorts tests TCP connections to ports of the calling host. It never connects to any other host.
 func (s *servicesAPI) postProbePorts(r *http.Request, body []byte) (any, error) {
-	var req api.TryRequest
+	var req peerapi.TryRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -69,8 +70,8 @@ func (s *servicesAPI) postProbePorts(r *http.Request, body []byte) (any, error) 
 	if err != nil || !c.isHost(c.peer.Host) {
 		return nil, api.Errorf(api.CodeDenied, "try ports: only an agent may, and only its own")
 	}
-	if len(req.Ports) > api.MaxTried || slices.ContainsFunc(req.Ports, func(p int) bool { return p < 1 || p > math.MaxUint16 }) {
-		return nil, api.Errorf(api.CodeInvalid, "try ports: want at most %d ports from 1 to 65535", api.MaxTried)
+	if len(req.Ports) > peerapi.MaxTried || slices.ContainsFunc(req.Ports, func(p int) bool { return p < 1 || p > math.MaxUint16 }) {
+		return nil, api.Errorf(api.CodeInvalid, "try ports: want at most %d ports from 1 to 65535", peerapi.MaxTried)
 	}
 	asker, known := gossip.Find(s.pool.Members(), c.peer.Host)
 	if !known {
@@ -100,7 +101,7 @@ func (s *servicesAPI) postProbePorts(r *http.Request, body []byte) (any, error) 
 
 // postProbeOverlayLink sends test datagrams to the calling host through the overlay link. It never sends to any other host.
 func (s *servicesAPI) postProbeOverlayLink(r *http.Request, body []byte) (any, error) {
-	var req api.TryLinkRequest
+	var req peerapi.TryLinkRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
@@ -113,7 +114,7 @@ func (s *servicesAPI) postProbeOverlayLink(r *http.Request, body []byte) (any, e
 		return nil, api.Errorf(api.CodeRejected, "try link of host %s: %v", c.peer.Host, err)
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	return api.TryLinkResponse{MTU: mtu, Caller: from.Addr().Unmap()}, nil
+	return peerapi.TryLinkResponse{MTU: mtu, Caller: from.Addr().Unmap()}, nil
 }
 
 // addEndpointReachability sets Endpoint.Reach. It asks the host of each endpoint to have the ports tested from another host.
@@ -174,7 +175,7 @@ func connectivityWarnings(state *state.State, st topology.AppStatus, reports Hos
 				continue
 			}
 			for _, port := range slices.Sorted(maps.Keys(ready.Loopback)) {
-				note("port "+port, fmt.Sprintf("port %s of %s: %s", port, c.ID, api.LoopbackRemedyOf(ready.Listening, port)))
+				note("port "+port, fmt.Sprintf("port %s of %s: %s", port, c.ID, peerapi.LoopbackRemedyOf(ready.Listening, port)))
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -56,7 +57,7 @@ func (a *leaderlessAPI) getAppSets(r *http.Request, state *state.State) (any, er
 }
 
 func visibleAppSets(r *http.Request, state *state.State) api.Sets {
-	sets := api.SetsIn(state)
+	sets := admit.SetsIn(state)
 	for _, a := range sets.Apps {
 		if a.Set != "" && !rightsOf(r).Covers(a.App) && !slices.Contains(sets.Partial, a.Set) {
 			sets.Partial = append(sets.Partial, a.Set)

@@ -14,10 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // headerCursor is the response header with the cursor of an answer, which the next read passes as ?after=.
-const headerCursor = api.HeaderCursor
+const headerCursor = wire.HeaderCursor
 
 // maxStatusWait bounds how long a blocking status read is held.
 const maxStatusWait = 25 * time.Second

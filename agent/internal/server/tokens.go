@@ -15,6 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // The bounds of a token's lifetime, unless it never expires.
@@ -49,7 +51,7 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 
 	// Drop the idempotency key. A retried request generates a new secret, but Raft would skip its command as a duplicate.
 	// The client would then get a token that was never stored.
-	r.Header.Del(api.HeaderRequest)
+	r.Header.Del(wire.HeaderRequest)
 	if _, err := commit(r, ta.raft, state.Command{PutToken: &put}); err != nil {
 		return nil, err
 	}
@@ -93,10 +95,10 @@ func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (state.TokenTe
 		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
 		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
 	}
-	ttl := api.JoinTokenTTL
+	ttl := peerapi.JoinTokenTTL
 	switch {
 	case req.Role == trust.RoleOperator:
-		ttl, terms.Operator, terms.Uses = api.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
+		ttl, terms.Operator, terms.Uses = peerapi.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
 	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined:
 		return terms, errors.New("name, can, apps, set and confined are for the role operator")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
@@ -72,7 +73,7 @@ func FuzzTermsOf(f *testing.F) {
 func requestOf(role, via, user string) *http.Request {
 	cert := &x509.Certificate{URIs: []*url.URL{trust.Peer{MeshID: "m", Role: role, Host: "x"}.URI()}}
 	r := &http.Request{
-		Header: http.Header{api.HeaderCaller: {via}, api.HeaderUser: {user}},
+		Header: http.Header{wire.HeaderCaller: {via}, wire.HeaderUser: {user}},
 		TLS:    &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}},
 	}
 	return r.WithContext(context.Background())

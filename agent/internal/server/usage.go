@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -50,14 +51,14 @@ func (ua *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 	})
 
 	for _, host := range missing {
-		w.Header().Add(api.HeaderMissing, host)
+		w.Header().Add(wire.HeaderMissing, host)
 	}
 	all = append(all, ua.localUsage(r.Context()))
 	for i, u := range all {
 		all[i] = visibleUsage(r, u)
 	}
 	slices.SortFunc(all, func(a, b api.HostUsage) int { return strings.Compare(a.Host, b.Host) })
-	api.WriteJSON(w, http.StatusOK, all)
+	wire.WriteJSON(w, http.StatusOK, all)
 }
 
 // gatherUsage returns the answers of the hosts, and the names of those that gave none in time.

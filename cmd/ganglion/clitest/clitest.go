@@ -6,12 +6,12 @@ import (
 	"context"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/cli"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Run runs a command line against an agent, as a script does. It returns the exit code, and both streams as one text.
-func Run(ctx context.Context, agent *api.Client, args ...string) (code int, output string) {
+func Run(ctx context.Context, agent *wire.Client, args ...string) (code int, output string) {
 	var out strings.Builder
 	code = cli.RunWithAgent(ctx, agent, &out, args)
 	return code, out.String()

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // agent answers in virtual time, and holds the last overview that Run has shown.
@@ -50,7 +51,7 @@ func watching(t *testing.T, hosts int, f func(a *agent)) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go Run(ctx, client.New(client.Config{Agent: api.New("http://agent", a, "here")}), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
+		go Run(ctx, client.New(client.Config{Agent: wire.New("http://agent", a, "here")}), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
 		time.Sleep(time.Minute)
 		f(a)
 	})
@@ -117,7 +118,7 @@ func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) {
 		"/v1/status": a.apps, "/v1/hosts": a.hosts, "/v1/local/hosts": a.hosts, "/v1/mesh": api.Mesh{Voters: []string{"h0", "h1", "h2"}},
 	}[path])
 	resp := &http.Response{
-		StatusCode: http.StatusOK, Header: http.Header{api.HeaderCursor: {fmt.Sprint(a.cursor)}},
+		StatusCode: http.StatusOK, Header: http.Header{wire.HeaderCursor: {fmt.Sprint(a.cursor)}},
 		Body: io.NopCloser(strings.NewReader(string(body))),
 	}
 	if path == "/v1/events" {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // contentSecurityPolicy lets the dashboard load only its own files, and forbids turning text into markup.
@@ -86,7 +87,7 @@ func (a *browserAuthenticator) openSession(w http.ResponseWriter, r *http.Reques
 		a.onNewLoginURL(a.url())
 	}
 	http.SetCookie(w, &a.cookie)
-	api.WriteJSON(w, http.StatusOK, map[string]string{"key": a.key})
+	wire.WriteJSON(w, http.StatusOK, map[string]string{"key": a.key})
 }
 
 // redeemCode reports whether code is the current login code, and replaces it if so.
@@ -115,5 +116,5 @@ func constantTimeEqual(a, b string) bool {
 }
 
 func deny(w http.ResponseWriter, why string) {
-	api.WriteError(w, api.Errorf(api.CodeDenied, "%s", why))
+	wire.WriteError(w, api.Errorf(api.CodeDenied, "%s", why))
 }

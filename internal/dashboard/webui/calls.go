@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // maxBody bounds the body of a request from the browser.
@@ -48,7 +49,7 @@ func (a *agentProxyHandlers) forwardAction(w http.ResponseWriter, r *http.Reques
 	}
 	var in, out json.RawMessage
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&in); err != nil {
-		api.WriteError(w, api.Errorf(api.CodeInvalid, "read request: %v", err))
+		wire.WriteError(w, api.Errorf(api.CodeInvalid, "read request: %v", err))
 		return
 	}
 	err := watch.PostAction(r.Context(), a.client, r.URL.RequestURI(), in, &out)
@@ -57,10 +58,10 @@ func (a *agentProxyHandlers) forwardAction(w http.ResponseWriter, r *http.Reques
 
 func writeResult(w http.ResponseWriter, v any, err error) {
 	if err != nil {
-		api.WriteError(w, err)
+		wire.WriteError(w, err)
 		return
 	}
-	api.WriteJSON(w, http.StatusOK, v)
+	wire.WriteJSON(w, http.StatusOK, v)
 }
 
 // jsonStream is a response with one JSON value per line. It is always compressed, to about a tenth: every browser accepts

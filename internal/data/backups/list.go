@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -130,7 +131,7 @@ func LatestRestorableSnapshot(
 	for i, s := range related {
 		candidates[i] = api.Backup{ID: s.ID, Taken: s.Taken, Lineage: topology.ParseLineage(s.Lineage)}
 	}
-	chosen, _ := api.ChooseSeries(candidates, currentHistory, time.Time{})
+	chosen, _ := series.ChooseSeries(candidates, currentHistory, time.Time{})
 	if len(chosen) == 0 {
 		return restic.Snapshot{}, false
 	}

@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 )
 
 // prunableMeshIDs returns the mesh ids whose backups this mesh may remove: its own, and those of the meshes that it was recovered
@@ -35,14 +35,14 @@ func isFromUnrelatedMesh(st *state.State, s restic.Snapshot) bool {
 //
 // Snapshots from earlier releases do not say which mesh made them. They count as this mesh's only under two conditions. Each
 // must be an earlier state of this mesh's data, and none of the given snapshots may carry another mesh's id.
-func ownSnapshots(state *state.State, ownMeshIDs map[string]bool, series []restic.Snapshot) []restic.Snapshot {
-	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !ownMeshIDs[s.MeshID] })
-	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).AtEndOfBranch()}
-	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", tagged), time.Time{}) {
+func ownSnapshots(state *state.State, ownMeshIDs map[string]bool, backups []restic.Snapshot) []restic.Snapshot {
+	tagged := slices.DeleteFunc(slices.Clone(backups), func(s restic.Snapshot) bool { return s.MeshID == "" || !ownMeshIDs[s.MeshID] })
+	lines := []topology.Lineage{currentDataLineage(state, backups[0].Name).AtEndOfBranch()}
+	for _, b := range series.LastOfEachFork(snapshotsToBackups(state, "", tagged), time.Time{}) {
 		lines = append(lines, b.Lineage)
 	}
 
-	doubtful := slices.ContainsFunc(series, func(s restic.Snapshot) bool {
+	doubtful := slices.ContainsFunc(backups, func(s restic.Snapshot) bool {
 		if s.MeshID != "" {
 			return !ownMeshIDs[s.MeshID]
 		}
@@ -51,7 +51,7 @@ func ownSnapshots(state *state.State, ownMeshIDs map[string]bool, series []resti
 	if doubtful {
 		return tagged
 	}
-	return series
+	return backups
 }
 
 // currentDataLineage returns the lineage of a copy such as "db/0", or "" if this mesh has no such copy.

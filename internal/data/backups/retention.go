@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 )
 
 // seriesKey identifies a group of snapshots to which one retention policy applies.
@@ -47,12 +48,12 @@ func expiredSnapshots(state *state.State, target string, list []restic.Snapshot,
 // expiredInSeries applies a retention policy to snapshots of the same data, and returns those to delete. A restore of an old
 // backup makes the data's lineage branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
 // are also kept, and do not count against the policy.
-func expiredInSeries(state *state.State, keep restic.RetentionPolicy, series []restic.Snapshot, now time.Time) []restic.Snapshot {
+func expiredInSeries(state *state.State, keep restic.RetentionPolicy, backups []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
-	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", series), horizon) {
+	for _, b := range series.LastOfEachFork(snapshotsToBackups(state, "", backups), horizon) {
 		stays[b.ID] = true
 	}
-	dated := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.Taken.After(horizon) })
+	dated := slices.DeleteFunc(slices.Clone(backups), func(s restic.Snapshot) bool { return s.Taken.After(horizon) })
 	return slices.DeleteFunc(keep.Expired(dated), func(s restic.Snapshot) bool { return stays[s.ID] })
 }
 

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
 )
@@ -42,7 +42,7 @@ type DiskUsageMeter struct {
 	apps       map[string]*measuredApp
 	hasVolumes func(app string) bool          // whether an app has volumes; nil: none has
 	scratch    func(app string) scratch.Usage // measures an app's scratch files; nil: there are none
-	result     atomic.Pointer[[]api.Stored]
+	result     atomic.Pointer[[]peerapi.Stored]
 	copies     atomic.Pointer[map[workload.CopyID]Usage]
 
 	// required is the time since which each app must have been measured, or nil. met is the last such time that result meets.
@@ -61,7 +61,7 @@ type Usage struct {
 }
 
 type measuredApp struct {
-	api.Stored
+	peerapi.Stored
 	files    int // number of files that the last measurement counted, which may not be all
 	byCopy   map[int]Usage
 	measured time.Time
@@ -70,7 +70,7 @@ type measuredApp struct {
 }
 
 // UsageByApp returns the last measurement of each app that has files.
-func (m *DiskUsageMeter) UsageByApp() []api.Stored {
+func (m *DiskUsageMeter) UsageByApp() []peerapi.Stored {
 	if l := m.result.Load(); l != nil {
 		return *l
 	}
@@ -128,7 +128,7 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 	for app, dirs := range dirsByApp {
 		a := m.apps[app]
 		if a == nil {
-			a = &measuredApp{Stored: api.Stored{App: app}, interval: measureEvery}
+			a = &measuredApp{Stored: peerapi.Stored{App: app}, interval: measureEvery}
 			m.apps[app] = a
 		}
 		if begun.Before(a.nextDue) && !isStale(a) || budget < min(a.files, maxMeasuredFiles) {
@@ -159,7 +159,7 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 		changed = m.Changed()
 	}
 
-	var out []api.Stored
+	var out []peerapi.Stored
 	copies := map[workload.CopyID]Usage{}
 	for _, app := range slices.Sorted(maps.Keys(m.apps)) {
 		a := m.apps[app]

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -30,15 +30,15 @@ func TestDiskUsageOfAppsIsMeasuredAtGrowingIntervals(t *testing.T) {
 	m := &DiskUsageMeter{dirs: []string{apps}, apps: map[string]*measuredApp{}}
 	now := time.Unix(1e9, 0)
 	look := func() string { m.update(func() time.Time { return now }); return fmt.Sprint(m.UsageByApp()) }
-	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 9}}); got != want {
+	if got, want := look(), fmt.Sprint([]peerapi.Stored{{App: "db", Bytes: 9}}); got != want {
 		t.Errorf("measured %s, want %s", got, want)
 	}
 	write(t, filepath.Join(apps, "db/0/state/second"))
-	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 9}}); got != want {
+	if got, want := look(), fmt.Sprint([]peerapi.Stored{{App: "db", Bytes: 9}}); got != want {
 		t.Errorf("at once again: %s, want %s", got, want)
 	}
 	now = now.Add(measureEvery)
-	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 13}}); got != want {
+	if got, want := look(), fmt.Sprint([]peerapi.Stored{{App: "db", Bytes: 13}}); got != want {
 		t.Errorf("later: %s, want %s", got, want)
 	}
 	if got := measureCopies([]string{filepath.Join(apps, "db")}, 3); got.files > 3 || got.entriesLeft > 0 {

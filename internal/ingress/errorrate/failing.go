@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -119,7 +120,7 @@ func (t *ErrorRateTracker) forgetFailures(apps []string) {
 }
 
 // Reports returns the versions whose requests mostly fail, by app.
-func (t *ErrorRateTracker) Reports() (list []api.FailingReport) {
+func (t *ErrorRateTracker) Reports() (list []peerapi.FailingReport) {
 	for _, key := range slices.SortedFunc(maps.Keys(t.histories), func(a, b appVersion) int {
 		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.version, b.version))
 	}) {
@@ -128,15 +129,15 @@ func (t *ErrorRateTracker) Reports() (list []api.FailingReport) {
 		f.Version, f.Seconds = key.version, int(tr.lastFailure.Sub(tr.failingSince).Seconds())
 		f.Requests, f.Failed, f.Hung = f.Requests+tr.hanging, f.Failed+tr.hanging, f.Hung+tr.hanging
 		if !tr.failingSince.IsZero() && f.Failed >= minFailures {
-			list = append(list, api.FailingReport{App: key.app, Failing: f})
+			list = append(list, peerapi.FailingReport{App: key.app, Failing: f})
 		}
 	}
 	return list
 }
 
-// TrafficHealth are the failing versions, the served apps and the outlier copies that a host's ingress has seen, for api.Report.
+// TrafficHealth are the failing versions, the served apps and the outlier copies that a host's ingress has seen, for peerapi.Report.
 type TrafficHealth struct {
-	Failing          []api.FailingReport
+	Failing          []peerapi.FailingReport
 	Served, Outliers []string
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // RolloutRequestCounter counts the HTTP requests and errors of app versions that are being rolled out. It polls the ingress only while a
@@ -103,12 +104,12 @@ func (c *RolloutRequestCounter) addReading(reading []api.Traffic, readAt time.Ti
 }
 
 // Reports returns the request and error counts of each version being rolled out, sorted by app.
-func (c *RolloutRequestCounter) Reports() (list []api.TrialReport) {
+func (c *RolloutRequestCounter) Reports() (list []peerapi.TrialReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, app := range slices.Sorted(maps.Keys(c.rollouts)) {
 		t := c.rollouts[app]
-		r := api.TrialReport{App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, AgeMS: time.Since(t.last).Milliseconds()}
+		r := peerapi.TrialReport{App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, AgeMS: time.Since(t.last).Milliseconds()}
 		if !t.first.IsZero() {
 			r.CountedMS = t.last.Sub(t.first).Milliseconds()
 		}

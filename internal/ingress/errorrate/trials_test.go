@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func TestErrorRateCountsOnlyTheCurrentRolloutAttempt(t *testing.T) {
@@ -42,7 +43,7 @@ func TestErrorRateCountsOnlyTheCurrentRolloutAttempt(t *testing.T) {
 			Every: func() time.Duration { return time.Second }, Counted: func() {},
 		}
 		go c.Run(t.Context())
-		after := func(wait time.Duration, change func(), want ...api.TrialReport) {
+		after := func(wait time.Duration, change func(), want ...peerapi.TrialReport) {
 			t.Helper()
 			locked(func() {
 				change()
@@ -55,8 +56,8 @@ func TestErrorRateCountsOnlyTheCurrentRolloutAttempt(t *testing.T) {
 				t.Fatalf("got %+v, want %+v", got, want)
 			}
 		}
-		report := func(started, requests, errors uint64, counted, age int64) api.TrialReport {
-			return api.TrialReport{App: "web", Started: started, Requests: requests, Errors: errors, CountedMS: counted, AgeMS: age}
+		report := func(started, requests, errors uint64, counted, age int64) peerapi.TrialReport {
+			return peerapi.TrialReport{App: "web", Started: started, Requests: requests, Errors: errors, CountedMS: counted, AgeMS: age}
 		}
 		after(time.Hour, func() { counts["new"] = [2]uint64{0, 100} })
 		after(0, func() { trial = names.MonitoredRollout{Version: "new", Started: 7} }, report(7, 0, 0, 0, 0))

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 // Collector polls the hosts for the metrics that a live program, such as an autoscaler, needs and caches them.
 // It runs on the leader. It is not safe for concurrent use, and starts no goroutine that outlives a call.
 type Collector struct {
-	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
+	ask      func(ctx context.Context, host string, req peerapi.SampleRequest) (peerapi.Samples, error)
 	readings map[metricSource]*sourceHistory // only those that the last Collect needed
 
 	// These fields remember the last call of Collect: the queries, where each was answered from, and the cutoff time for
@@ -38,7 +38,7 @@ type Collector struct {
 
 // NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently. An error with
 // api.CodeNotFound means that the host's release lacks the endpoint.
-func NewCollector(ask func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)) *Collector {
+func NewCollector(ask func(ctx context.Context, host string, req peerapi.SampleRequest) (peerapi.Samples, error)) *Collector {
 	return &Collector{ask: ask}
 }
 
@@ -124,7 +124,7 @@ func compareAskedAt(a, b *sourceHistory) int {
 	return cmp.Or(a.askedAt.Compare(b.askedAt), cmp.Compare(a.host, b.host))
 }
 
-func sampleRequest(list []*sourceHistory, keep time.Duration) api.SampleRequest {
+func sampleRequest(list []*sourceHistory, keep time.Duration) peerapi.SampleRequest {
 	var reads []intent.Read
 	for _, r := range list {
 		reads = append(reads, r.read)
@@ -132,7 +132,7 @@ func sampleRequest(list []*sourceHistory, keep time.Duration) api.SampleRequest 
 	slices.SortFunc(reads, func(a, b intent.Read) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.App, b.App), cmp.Compare(a.Name, b.Name))
 	})
-	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
+	return peerapi.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
 }
 
 // findMetricSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 var (
@@ -33,18 +34,18 @@ type rig struct {
 	world   *statetest.World
 	obs     state.Observations
 	c       *Collector
-	answers map[string]api.Samples
+	answers map[string]peerapi.Samples
 	errs    map[string]error // errHang: no answer until the time-out
 
 	mu    sync.Mutex
-	asked map[string]api.SampleRequest // by the last collect
+	asked map[string]peerapi.SampleRequest // by the last collect
 }
 
 var errHang = errors.New("hangs")
 
 func withRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{T: t, world: statetest.NewWorld(t), answers: map[string]api.Samples{}, errs: map[string]error{}}
+		r := &rig{T: t, world: statetest.NewWorld(t), answers: map[string]peerapi.Samples{}, errs: map[string]error{}}
 		r.obs.Hosts = map[string]state.HostObs{}
 		r.enrol("h1", "h2", "h3")
 		scraped := statetest.Declaring(map[string]intent.Port{"http": {Scrape: "/metrics"}})
@@ -54,7 +55,7 @@ func withRig(t *testing.T, test func(*rig)) {
 		}.Normalize()}})
 		r.ready("h1", 0, 100)
 		r.ready("h2", 1, 101)
-		r.c = NewCollector(func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error) {
+		r.c = NewCollector(func(ctx context.Context, host string, req peerapi.SampleRequest) (peerapi.Samples, error) {
 			r.mu.Lock()
 			r.asked[host] = req
 			r.mu.Unlock()
@@ -80,18 +81,18 @@ func (r *rig) ready(host string, n, pid int) {
 	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = state.CopyObs{Ready: true, Pid: pid}
 }
 
-func (r *rig) copy(host string, n int, c api.CopySamples) {
-	r.answers[host] = api.Samples{Copies: map[string]api.CopySamples{fmt.Sprint("queue/", n): c}}
+func (r *rig) copy(host string, n int, c peerapi.CopySamples) {
+	r.answers[host] = peerapi.Samples{Copies: map[string]peerapi.CopySamples{fmt.Sprint("queue/", n): c}}
 }
 
-func jobsAt(value float64) api.CopySamples {
-	return api.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {{Value: value}}}}
+func jobsAt(value float64) peerapi.CopySamples {
+	return peerapi.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {{Value: value}}}}
 }
 
 // collect waits, collects, and returns the first read as text.
 func (r *rig) collect(after time.Duration, reads ...intent.Read) string {
 	time.Sleep(after)
-	r.asked = map[string]api.SampleRequest{}
+	r.asked = map[string]peerapi.SampleRequest{}
 	values, why := r.c.Collect(r.Context(), reads, r.world.State, r.obs)
 	var parts []string
 	for _, s := range values[reads[0]] {
@@ -165,17 +166,17 @@ func TestMetricCountsAsMissingIfACopyCannotBeSampled(t *testing.T) {
 		r.want("host h2 runs an earlier release; upgrade it", 2*time.Second, jobs)
 		r.errs["h2"] = nil
 		r.want("queue/1 on h2 is not ready", 2*time.Second, jobs)
-		r.answers["h2"] = api.Samples{Host: "h3", Copies: map[string]api.CopySamples{"queue/1": jobsAt(1)}}
+		r.answers["h2"] = peerapi.Samples{Host: "h3", Copies: map[string]peerapi.CopySamples{"queue/1": jobsAt(1)}}
 		r.want("host h2 does not answer", 2*time.Second, jobs)
 		r.copy("h2", 1, jobsAt(12))
 		r.want(both, 2*time.Second, jobs)
 
-		r.copy("h2", 1, api.CopySamples{Failed: map[string]string{"jobs": "GET /metrics: status 500"}})
+		r.copy("h2", 1, peerapi.CopySamples{Failed: map[string]string{"jobs": "GET /metrics: status 500"}})
 		for range 15 {
 			r.want(both, time.Second, jobs)
 		}
 		r.want("queue/1 on h2: GET /metrics: status 500", time.Second, jobs)
-		r.copy("h2", 1, api.CopySamples{})
+		r.copy("h2", 1, peerapi.CopySamples{})
 		r.want("[copy:0 host:h1]=900", 2*time.Second, jobs)
 		r.obs.Hosts["h1"] = state.HostObs{Copies: r.obs.Hosts["h1"].Copies}
 		r.want("queue/1 on h2 has no series jobs", 0, jobs)
@@ -208,9 +209,9 @@ func TestSeriesAreSortedAndKeepTheirOwnRates(t *testing.T) {
 		of := func(host string, value float64) intent.Sample {
 			return intent.Sample{Labels: map[string]string{"host": host, "copy": "x", "q": "mail"}, Value: value}
 		}
-		r.copy("h1", 0, api.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {of("b", 100), of("a", 1), of("a", 50)}}})
+		r.copy("h1", 0, peerapi.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {of("b", 100), of("a", 1), of("a", 50)}}})
 		r.collect(0, rate)
-		r.copy("h1", 0, api.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {of("a", 3), of("c", 7), of("a", 54), of("b", 120)}}})
+		r.copy("h1", 0, peerapi.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {of("a", 3), of("c", 7), of("a", 54), of("b", 120)}}})
 		r.want(strings.ReplaceAll("L=3@1 L=54@2 L=120@10 L=7", "L", "[copy:0 host:h1 q:mail]"), 2*time.Second, rate)
 	})
 }
@@ -219,7 +220,7 @@ func TestCounterRatesAreComputedFromTwoReadings(t *testing.T) {
 	withRig(t, func(r *rig) {
 		clear(r.obs.Hosts["h2"].Copies)
 		const anew = " the rate jobs of app queue needs a second reading"
-		step := func(after time.Duration, c api.CopySamples, want string) {
+		step := func(after time.Duration, c peerapi.CopySamples, want string) {
 			r.Helper()
 			r.copy("h1", 0, c)
 			r.want("[copy:0 host:h1]="+want, after, rate)
@@ -245,7 +246,7 @@ func TestCounterRatesAreComputedFromTwoReadings(t *testing.T) {
 func TestCPUAndMemoryUsageOfCopiesIsCollected(t *testing.T) {
 	withRig(t, func(r *rig) {
 		use := func(host string, n int, seconds float64, bytes int64) {
-			r.copy(host, n, api.CopySamples{Usage: &api.CopyUsage{CPUSeconds: seconds, Memory: bytes}})
+			r.copy(host, n, peerapi.CopySamples{Usage: &api.CopyUsage{CPUSeconds: seconds, Memory: bytes}})
 		}
 		use("h1", 0, 10, 0)
 		use("h2", 1, 20, 0)
@@ -258,19 +259,19 @@ func TestCPUAndMemoryUsageOfCopiesIsCollected(t *testing.T) {
 		clear(r.obs.Hosts["h2"].Copies)
 		use("h3", 2, 5, 3<<20+1234)
 		r.want(fmt.Sprintf("[copy:0 host:h1]=%v [copy:2 host:h3]=%v", float64(1<<20), float64(3<<20)), 2*time.Second, memory)
-		r.copy("h3", 2, api.CopySamples{})
+		r.copy("h3", 2, peerapi.CopySamples{})
 		r.want("queue/2 on h3: its host cannot measure its processes", 16*time.Second, memory)
 	})
 }
 
 func TestSampleCollectorReturnsSenseValuesByHostOrWhyItHasNone(t *testing.T) {
 	withRig(t, func(r *rig) {
-		sense := func(host string, s api.SenseSample) {
-			r.answers[host] = api.Samples{Senses: map[string]api.SenseSample{"heat": s}}
+		sense := func(host string, s peerapi.SenseSample) {
+			r.answers[host] = peerapi.Samples{Senses: map[string]peerapi.SenseSample{"heat": s}}
 		}
-		failed := api.SenseSample{Failed: "its command failed"}
-		sense("h1", api.SenseSample{Value: 21.5})
-		sense("h2", api.SenseSample{Text: "hot"})
+		failed := peerapi.SenseSample{Failed: "its command failed"}
+		sense("h1", peerapi.SenseSample{Value: 21.5})
+		sense("h2", peerapi.SenseSample{Text: "hot"})
 		r.want("sense heat on h3 has no reading yet", 0, heat)
 		r.want("[host:h1]=21.5", 0, intent.Read{Topic: intent.TopicSense, Name: "heat", Host: "h1"}, heat)
 		sense("h3", failed)

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // Sampler measures metrics on this host when the leader asks for them, for example for an autoscaler. It is safe for
@@ -25,12 +26,12 @@ type Sampler struct {
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // returns the request counters of this host's ingress
 	// Senses returns the readings of the named user-defined senses, and keeps those senses running for the given duration.
-	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
+	Senses  func(names []string, keep time.Duration) map[string]peerapi.SenseSample
 	Scrapes *Scrapes
 }
 
 // Sample measures what req names. It returns within about sampleTimeout.
-func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples {
+func (s Sampler) Sample(ctx context.Context, req peerapi.SampleRequest) peerapi.Samples {
 	var senses []string
 	metrics, metered, routed := map[string][]string{}, map[string]bool{}, map[string]bool{} // by app
 	for _, r := range req.Reads {
@@ -47,7 +48,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 		}
 	}
 
-	out := api.Samples{Copies: map[string]api.CopySamples{}}
+	out := peerapi.Samples{Copies: map[string]peerapi.CopySamples{}}
 	if len(senses) > 0 {
 		out.Senses = s.Senses(senses, time.Duration(req.KeepMS)*time.Millisecond)
 	}
@@ -85,7 +86,7 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 			continue
 		}
 		scraping.Go(func() {
-			c := api.CopySamples{Since: r.Since}
+			c := peerapi.CopySamples{Since: r.Since}
 			if metered[app] {
 				c.Usage = usage[r.ID.String()]
 			}

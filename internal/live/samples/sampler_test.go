@@ -16,10 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -55,7 +55,7 @@ func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 		reports = append(reports, r)
 		assigned.Assignments = append(assigned.Assignments, state.Assignment{Placement: state.Placement{App: id.App, N: id.N}, Spec: spec})
 	}
-	var req api.SampleRequest
+	var req peerapi.SampleRequest
 	for _, name := range names {
 		req.Reads = append(req.Reads, intent.Read{Topic: intent.TopicMetric, App: "queue", Name: name})
 	}

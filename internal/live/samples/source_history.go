@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -57,7 +58,7 @@ type counterPoint struct {
 }
 
 // record stores a host's answer in the reading. After a failure the previous samples stay in place.
-func (h *sourceHistory) record(answer api.Samples, err error, now time.Time, span time.Duration) {
+func (h *sourceHistory) record(answer peerapi.Samples, err error, now time.Time, span time.Duration) {
 	c, ready := answer.Copies[h.copyID()]
 	sense, sensed := answer.Senses[h.read.Name]
 	var list []intent.Sample

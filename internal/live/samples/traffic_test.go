@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func TestTrafficOfAllIngressHosts(t *testing.T) {
@@ -18,7 +19,7 @@ func TestTrafficOfAllIngressHosts(t *testing.T) {
 		}))
 		served := func(host string, fast, slow uint64) { // the slow ones have failed
 			r.obs.Hosts[host] = state.HostObs{Alive: true, Ingress: true}
-			r.answers[host] = api.Samples{Traffic: []api.Traffic{
+			r.answers[host] = peerapi.Samples{Traffic: []api.Traffic{
 				{App: "web", Codes: map[int]uint64{200: fast, 503: slow}, Durations: []api.Bucket{{LE: 0.1, Count: fast}, {LE: 1, Count: fast + slow}}, Timed: fast + slow},
 				{App: "other", Codes: map[int]uint64{404: fast}},
 			}}
@@ -41,7 +42,7 @@ func TestTrafficOfAllIngressHosts(t *testing.T) {
 		r.collect(2*time.Second, requests)
 		r.want("[code:1xx]=0 [code:2xx]=10 [code:3xx]=0 [code:4xx]=0 [code:5xx]=27.5 [code:open]=0.1", 2*time.Second, requests)
 		r.wantUnderstated("web", "most requests to web fail or get no answer")
-		r.answers["h2"] = api.Samples{TrafficFailed: "it does not answer"}
+		r.answers["h2"] = peerapi.Samples{TrafficFailed: "it does not answer"}
 		r.want("the ingress on h2: it does not answer", 20*time.Second, requests)
 	})
 }

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 func (r *rig) wantUnderstated(app, why string) {
@@ -18,11 +18,11 @@ func (r *rig) wantUnderstated(app, why string) {
 
 func TestAppLoadIsFlaggedAsUnderstatedIfACopyIsNotMeasured(t *testing.T) {
 	withRig(t, func(r *rig) {
-		r.copy("h1", 0, api.CopySamples{})
-		r.copy("h2", 1, api.CopySamples{})
+		r.copy("h1", 0, peerapi.CopySamples{})
+		r.copy("h2", 1, peerapi.CopySamples{})
 		r.collect(0, jobs)
 		r.wantUnderstated("queue", "") // a page without the series is an answer
-		r.copy("h2", 1, api.CopySamples{Failed: map[string]string{"jobs": "too slow"}})
+		r.copy("h2", 1, peerapi.CopySamples{Failed: map[string]string{"jobs": "too slow"}})
 		r.collect(20*time.Second, jobs)
 		r.wantUnderstated("queue", "the metric jobs of app queue is missing: queue/1 on h2: too slow")
 		r.wantUnderstated("plain", "")

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // fakeHost is a mesh port. It counts the requests that are no checks.
@@ -36,17 +37,17 @@ type fakeHandle func(http.ResponseWriter, *http.Request)
 func (h *fakeHost) does(f fakeHandle) { h.handle.Store(&f) }
 
 func (h *fakeHost) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set(api.HeaderHost, h.Name)
+	w.Header().Set(wire.HeaderHost, h.Name)
 	switch refusal := h.refuse.Load(); {
 	case r.URL.Path == "/v1/version":
 	case refusal != nil && !isFollowStream(r):
-		api.WriteError(w, refusal)
+		wire.WriteError(w, refusal)
 	case r.URL.Path != leaderPath:
 		h.got.Add(1)
 		if f := h.handle.Load(); f != nil {
 			(*f)(w, r)
 		} else {
-			api.WriteJSON(w, http.StatusOK, h.Name)
+			wire.WriteJSON(w, http.StatusOK, h.Name)
 		}
 	}
 }
@@ -83,7 +84,7 @@ func (c lossyConn) Write(p []byte) (int, error) {
 
 // fakeMesh is some hosts and a client of them.
 type fakeMesh struct {
-	*api.Client
+	*wire.Client
 	t         *testing.T
 	hosts     []*fakeHost
 	transport *Transport
@@ -112,7 +113,7 @@ func newMesh(t *testing.T, names ...string) *fakeMesh {
 	}
 	const never = time.Hour
 	m.transport = newWithTimings(cfg, timings{stagger: never, dial: never, grace: never, check: never, ping: never})
-	m.Client = api.New("https://mesh", m.transport, "mesh")
+	m.Client = wire.New("https://mesh", m.transport, "mesh")
 	t.Cleanup(m.CloseIdle)
 	return m
 }
@@ -180,8 +181,8 @@ func TestWritesAreNotCarriedOutTwice(t *testing.T) {
 			m := newMesh(t, "h1", "h2")
 			m.hosts[0].dies()
 			m.hosts[1].does(func(w http.ResponseWriter, r *http.Request) {
-				if body, _ := io.ReadAll(r.Body); string(body) != `"body"` || r.Header.Get(api.HeaderRequest) != c.key {
-					t.Errorf("the second try has the body %q and the key %q", body, r.Header.Get(api.HeaderRequest))
+				if body, _ := io.ReadAll(r.Body); string(body) != `"body"` || r.Header.Get(wire.HeaderRequest) != c.key {
+					t.Errorf("the second try has the body %q and the key %q", body, r.Header.Get(wire.HeaderRequest))
 				}
 			})
 			err := m.PostOnce(t.Context(), c.path, c.key, "body", nil)
@@ -196,7 +197,7 @@ func TestRejectedRetryOnAnotherHostReportsAnUnknownOutcome(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].dies()
 	m.hosts[1].does(func(w http.ResponseWriter, _ *http.Request) {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "it exists"))
+		wire.WriteError(w, api.Errorf(api.CodeRejected, "it exists"))
 	})
 	if err := m.PostOnce(t.Context(), "/v1/images", "k", nil, nil); api.CodeOf(err) != api.CodeUnknown || !strings.Contains(err.Error(), "it exists") {
 		t.Error(err)
@@ -207,7 +208,7 @@ func TestWriteWithUnknownOutcomeIsRetriedOnlyWithAnIdempotencyKey(t *testing.T) 
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].does(func(w http.ResponseWriter, _ *http.Request) {
 		if m.hosts[0].got.Load() <= 2 {
-			api.WriteError(w, api.Errorf(api.CodeUnknown, "leadership was lost"))
+			wire.WriteError(w, api.Errorf(api.CodeUnknown, "leadership was lost"))
 		}
 	})
 	if err := m.Post(t.Context(), "/v1/apply", nil, nil, nil); api.CodeOf(err) != api.CodeUnknown {

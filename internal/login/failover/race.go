@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // leaderPath is a cheap API read that only the leader answers. It tests whether a host reaches the leader.
@@ -180,8 +181,8 @@ func (t *Transport) dial(ctx context.Context, addr string) (*http.ClientConn, er
 	return dialer.NewClientConn(ctx, "https", addr)
 }
 
-func apiClientOn(conn *http.ClientConn, h Host) *api.Client {
-	return api.New("https://"+h.Addr, conn, h.Addr)
+func apiClientOn(conn *http.ClientConn, h Host) *wire.Client {
+	return wire.New("https://"+h.Addr, conn, h.Addr)
 }
 
 // isCertificateFailure reports whether a TLS handshake failed because either side refused a certificate. A retry cannot
@@ -201,7 +202,7 @@ func isDenial(err error) bool {
 func readAPIError(resp *http.Response) error {
 	defer resp.Body.Close()
 	refusal := api.Errorf(api.CodeInternal, "%s", resp.Status)
-	_ = json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(refusal) // if this fails, the HTTP status is the message
+	_ = json.NewDecoder(io.LimitReader(resp.Body, wire.MaxBody)).Decode(refusal) // if this fails, the HTTP status is the message
 	return refusal
 }
 

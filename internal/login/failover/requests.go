@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // isHostSpecific reports whether a request reads or changes the very host that receives it, so that it must not fail over
@@ -38,7 +38,7 @@ func IsAlwaysSafeToResend(req *http.Request) bool {
 func isRepeatable(req *http.Request) bool {
 	ignoresKey := isHostSpecific(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
 		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh", "/v1/recover"}, req.URL.Path)
-	return IsAlwaysSafeToResend(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
+	return IsAlwaysSafeToResend(req) || req.Header.Get(wire.HeaderRequest) != "" && !ignoresKey
 }
 
 // streamsBody reports whether the body of a request can be read only once.

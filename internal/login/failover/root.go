@@ -5,7 +5,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // RootFallbackTransport is a transport that falls back to root access. It sends each request with the operator's credentials. If the agent
@@ -23,9 +23,9 @@ func (t RootFallbackTransport) RoundTrip(req *http.Request) (*http.Response, err
 		return resp, err
 	}
 
-	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, api.MaxBody)) // after a read error, the caller gets the 403 response
+	refusal, _ := io.ReadAll(io.LimitReader(resp.Body, wire.MaxBody)) // after a read error, the caller gets the 403 response
 	resp.Body.Close()
-	if e, ok := api.ParseError(refusal); !ok || !e.NeedsRoot {
+	if e, ok := wire.ParseError(refusal); !ok || !e.NeedsRoot {
 		resp.Body = io.NopCloser(bytes.NewReader(refusal))
 		return resp, nil
 	}

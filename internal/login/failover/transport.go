@@ -20,6 +20,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Host is the name of a host and the address of its mesh port.
@@ -186,7 +187,7 @@ func (t *Transport) sendToFirstHost(req *http.Request) (*http.Response, error) {
 	if err == nil {
 		t.firstHostNotice.Do(func() {
 			t.cfg.Notify(fmt.Sprintf("this is about host %s; GANGLION_ADDR=https://HOST:PORT chooses another",
-				Host{resp.Header.Get(api.HeaderHost), t.cfg.Hosts[0].Addr}))
+				Host{resp.Header.Get(wire.HeaderHost), t.cfg.Hosts[0].Addr}))
 		})
 	}
 	return resp, err

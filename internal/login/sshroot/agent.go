@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // firstAnswerTimeout is how long an agent may take to answer the first request on a connection.
@@ -31,8 +32,8 @@ func (p *Pool) Transport(meshID string, dests func() []string) *http.Transport {
 }
 
 // Agent returns a client of the agent at one destination.
-func (p *Pool) Agent(dest string) *api.Client {
-	return api.New("http://agent", p.Transport("", func() []string { return []string{dest} }), dest)
+func (p *Pool) Agent(dest string) *wire.Client {
+	return wire.New("http://agent", p.Transport("", func() []string { return []string{dest} }), dest)
 }
 
 // FindReachableDestination returns the destination that Transport would connect to.

@@ -5,21 +5,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
-type reports map[string]*api.KeysReport
+type reports map[string]*peerapi.KeysReport
 
 func (r reports) Of(host string, _ time.Time) mesh.LastReport {
 	keys, ok := r[host]
 	if !ok {
 		return mesh.LastReport{}
 	}
-	return mesh.NewLastReport(api.Report{HostID: host, Keys: keys}, 0, 0)
+	return mesh.NewLastReport(peerapi.Report{HostID: host, Keys: keys}, 0, 0)
 }
 
 // installing returns a mesh of the hosts a, b and c in the first phase of a rotation.
@@ -41,7 +41,7 @@ func installing(t *testing.T) *state.State {
 }
 
 func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
-	has, lacks := &api.KeysReport{GossipStep: 1}, &api.KeysReport{}
+	has, lacks := &peerapi.KeysReport{GossipStep: 1}, &peerapi.KeysReport{}
 	c := func(status gossip.Status, level string) []gossip.Member {
 		return []gossip.Member{{Name: "c", Status: status, Tags: map[string]string{mesh.TagLevel: level}}}
 	}

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -24,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -96,14 +96,14 @@ func New(cfg Config) *Manager {
 func (mgr *Manager) Wake() { wakeup.Send(mgr.wake) }
 
 // Report returns the state of the gossip keys and the certificate, for this host's report to the leader.
-func (mgr *Manager) Report() *api.KeysReport {
-	return &api.KeysReport{GossipStep: mgr.id.GossipKeys().Step, CertificateEnds: mgr.id.Expires().Unix()}
+func (mgr *Manager) Report() *peerapi.KeysReport {
+	return &peerapi.KeysReport{GossipStep: mgr.id.GossipKeys().Step, CertificateEnds: mgr.id.Expires().Unix()}
 }
 
 // HandleReportAck reads the mesh's time and the current version of the gossip keys from the leader's reply to a host report.
 // Replies relayed by another voter count too. A host with outdated keys cannot find the leader through gossip, and may get
 // no other replies.
-func (mgr *Manager) HandleReportAck(ack api.ReportAck) {
+func (mgr *Manager) HandleReportAck(ack peerapi.ReportAck) {
 	if ack.MeshTime != 0 && !mgr.cfg.Leading() {
 		mgr.clock.followLeader(time.UnixMilli(ack.MeshTime))
 	} else if ack.Clock != 0 {

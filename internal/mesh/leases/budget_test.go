@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -217,14 +218,14 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActionID) {
 		m.end(a, act, reflexes.Denied)
 		return
 	}
-	op := []string{api.ActNote, "drain_self"}[m.rnd.IntN(2)]
-	req := api.PermitRequest{Action: api.ActRequest{Host: a.name, Op: op}, Boot: strconv.Itoa(a.boot)}
+	op := []string{peerapi.ActNote, "drain_self"}[m.rnd.IntN(2)]
+	req := peerapi.PermitRequest{Action: peerapi.ActRequest{Host: a.name, Op: op}, Boot: strconv.Itoa(a.boot)}
 	switch permit, err := mesh.PermitWithinBudget(req, m.lend, m.commit); {
 	case err != nil:
 		m.end(a, act, reflexes.NotDone)
 	case permit.Denied != "" || m.rnd.IntN(6) == 0:
 		m.end(a, act, reflexes.Denied)
-	case op == api.ActNote:
+	case op == peerapi.ActNote:
 		delay := time.Duration(m.rnd.IntN(3)*(1+m.rnd.IntN(60))) * tick
 		a.waits = &answer{act, a.local(m.now) + time.Duration(permit.ValidMS)*time.Millisecond, m.now + delay}
 	default:
@@ -233,7 +234,7 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActionID) {
 }
 
 // lend is the leader's charge of the budget.
-func (m *budgetMesh) lend(req api.LoanRequest) (api.LoanResponse, error) {
+func (m *budgetMesh) lend(req peerapi.LoanRequest) (peerapi.LoanResponse, error) {
 	for _, s := range req.Settled {
 		m.apply(state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}})
 	}
@@ -245,13 +246,13 @@ func (m *budgetMesh) lend(req api.LoanRequest) (api.LoanResponse, error) {
 	}
 	lend := state.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: state.BudgetTokenLifetime, Returned: free}
 	if res := m.apply(state.Command{Lend: &lend}); res.Err != nil {
-		return api.LoanResponse{Why: res.Err.Error()}, nil
+		return peerapi.LoanResponse{Why: res.Err.Error()}, nil
 	}
-	return api.LoanResponse{ID: m.index, Tokens: 1, TimeMS: state.BudgetTokenLifetime.Milliseconds()}, nil
+	return peerapi.LoanResponse{ID: m.index, Tokens: 1, TimeMS: state.BudgetTokenLifetime.Milliseconds()}, nil
 }
 
 // commit is an action that the leader performs.
-func (m *budgetMesh) commit(a api.ActRequest, _ string) error {
+func (m *budgetMesh) commit(a peerapi.ActRequest, _ string) error {
 	refused := m.denies && m.rnd.IntN(4) == 0
 	if !refused || m.bug == costless {
 		m.acts = append(m.acts, m.now)

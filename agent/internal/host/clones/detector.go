@@ -31,6 +31,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -164,9 +165,9 @@ func memberAddrsToAsk(name string, members []gossip.Member) (out []string) {
 func FindIdentityOwner(ctx context.Context, links *mesh.HostConnections, agentRunID, name string, conflict IdentityConflict, resolved bool) string {
 	for _, addr := range conflict.Peers {
 		actx, cancel := context.WithTimeout(ctx, 3*time.Second)
-		var a api.Duplicate
+		var a peerapi.Duplicate
 		err := links.Client(addr).Post(actx, "/v1/duplicate", nil,
-			api.Duplicate{Host: name, ID: conflict.HostID, Life: agentRunID, Addr: conflict.Addr, Over: resolved}, &a)
+			peerapi.Duplicate{Host: name, ID: conflict.HostID, Life: agentRunID, Addr: conflict.Addr, Over: resolved}, &a)
 		cancel()
 		if err == nil && a.ID == conflict.HostID && a.Life != agentRunID {
 			return a.Addr

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 // Leader is the leader role of this host. It takes the reports directly while this host leads.
 type Leader interface {
 	Leading() bool
-	Report(api.Report) api.ReportAck
+	Report(peerapi.Report) peerapi.ReportAck
 }
 
 // Config configures a Reporter. Every field is required. The functions are called from the goroutine of Run.
@@ -48,9 +49,9 @@ type Config struct {
 	// ClockTolerance is how far this host's clock may differ from the mesh's before a warning is shown.
 	ClockTolerance time.Duration
 	// Survey returns the current state of the host, and a function to call once a leader has received that state.
-	Survey func() (rep api.Report, delivered func())
+	Survey func() (rep peerapi.Report, delivered func())
 	// OnAck is called with each answer of the leader.
-	OnAck func(api.ReportAck)
+	OnAck func(peerapi.ReportAck)
 	// OnNewLeader is called when gossip announces a leader with a higher Raft term.
 	OnNewLeader func()
 }
@@ -70,7 +71,7 @@ type Reporter struct {
 
 // acceptedReport is the last report that the leader has accepted, as the leader stores it. The zero value means none.
 type acceptedReport struct {
-	api.Report
+	peerapi.Report
 	leaderAddr string // the leader's address
 	createdAt  time.Time
 }
@@ -174,7 +175,7 @@ func (r *Reporter) send(ctx context.Context, timeout time.Duration) (interval ti
 		rep.Freezes = r.cfg.Freeze.Records()
 	}
 
-	var ack api.ReportAck
+	var ack peerapi.ReportAck
 	if r.cfg.Leader.Leading() {
 		ack, r.lastAccepted = r.cfg.Leader.Report(rep), acceptedReport{}
 		r.cfg.Mesh.Router.ConfirmLeader(r.cfg.Mesh.Self.Addr())
@@ -211,7 +212,7 @@ func (r *Reporter) send(ctx context.Context, timeout time.Duration) (interval ti
 
 // post sends a report to the host at rep.leaderAddr. It sends only the changes if that host has the previous report, and
 // otherwise the whole report.
-func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack api.ReportAck, err error) {
+func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack peerapi.ReportAck, err error) {
 	client, _ := r.cfg.Mesh.Router.Client(rep.leaderAddr)
 	base := r.lastAccepted
 	r.lastAccepted = acceptedReport{}
@@ -236,7 +237,7 @@ func (r *Reporter) post(ctx context.Context, rep acceptedReport) (ack api.Report
 
 // mergeFreezeRecords learns from the leader's reply which "ganglion freeze" and "ganglion thaw" commands have been issued.
 // If this host knows of one that the leader has missed, the next report will include it.
-func (r *Reporter) mergeFreezeRecords(ack api.ReportAck) {
+func (r *Reporter) mergeFreezeRecords(ack peerapi.ReportAck) {
 	if ack.Freeze == "" {
 		return
 	}

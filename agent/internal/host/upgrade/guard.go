@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // Limits for deciding whether the agent is healthy after an upgrade or a rollback.
@@ -203,7 +204,7 @@ func (s *upgradeSupervisor) lastLogLine(ctx context.Context, starts []systemdInv
 func checkAgentHealth(ctx context.Context, socket string) (answers bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
 	defer cancel()
-	c, err := api.Dial("unix:"+socket, nil)
+	c, err := wire.Dial("unix:"+socket, nil)
 	if err != nil {
 		return false, err
 	}

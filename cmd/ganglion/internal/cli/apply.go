@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -196,7 +197,7 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 		printWarnings(a.cli, fmt.Sprint(p))
 	}
 	for _, f := range resp.Warnings {
-		printWarnings(a.cli, api.WarningText(f))
+		printWarnings(a.cli, admit.WarningText(f))
 	}
 	printWarnings(a.cli, resp.UnknownLabels...)
 	printWarnings(a.cli, resp.HostWarnings...)

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // committed is an agent's response to an apply of web.
@@ -84,16 +85,16 @@ func TestApplySendsDeclarationsWithAFreshIdempotencyKey(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	r, body := f.request("/v1/apply")
-	if len(r.Header.Get(api.HeaderRequest)) < 16 {
-		t.Errorf("idempotency key %q", r.Header.Get(api.HeaderRequest))
+	if len(r.Header.Get(wire.HeaderRequest)) < 16 {
+		t.Errorf("idempotency key %q", r.Header.Get(wire.HeaderRequest))
 	}
 	var req api.ApplyRequest
 	if err := json.Unmarshal(body, &req); err != nil || req.Set != "prod" || !req.Prune || len(req.Intents.Apps) != 1 || *req.Intents.Apps[0].Count != 2 {
 		t.Errorf("sent %s (%v)", body, err)
 	}
-	first := r.Header.Get(api.HeaderRequest)
+	first := r.Header.Get(wire.HeaderRequest)
 	f.run("apply", "testdata/web.hcl")
-	if r, _ := f.request("/v1/apply"); r.Header.Get(api.HeaderRequest) == first {
+	if r, _ := f.request("/v1/apply"); r.Header.Get(wire.HeaderRequest) == first {
 		t.Error("two applies share an idempotency key")
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // The exit codes of the commands. plan and diff use them differently: 1 is any error, and 2 means that there are changes.
@@ -58,7 +59,7 @@ type cli struct {
 	sshDest string        // the value of --ssh
 	sshPool *sshroot.Pool // the pool of ssh connections; created by the first call of cli.ssh
 
-	agent             *api.Client   // set by --ssh and by tests; nil: GANGLION_ADDR or a login picks the agent
+	agent             *wire.Client  // set by --ssh and by tests; nil: GANGLION_ADDR or a login picks the agent
 	completionTimeout time.Duration // overrides defaultCompletionTimeout in tests, unless it is 0
 }
 
@@ -109,7 +110,7 @@ func Run(ctx context.Context, version string, args []string) int {
 }
 
 // RunWithAgent is like Run, for a script without input or environment that talks to the given agent. Both streams go to out.
-func RunWithAgent(ctx context.Context, agent *api.Client, out io.Writer, args []string) int {
+func RunWithAgent(ctx context.Context, agent *wire.Client, out io.Writer, args []string) int {
 	c := &cli{in: strings.NewReader(""), out: out, errs: out, env: func(string) (string, bool) { return "", false }, agent: agent}
 	return c.run(ctx, args)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // exitNotRun is the exit code of ganglion exec and run if the remote command did not start, or its exit code is unknown.
@@ -126,9 +127,9 @@ func (e *execCmd) readEnv() error {
 // --env.
 func (e *execCmd) startFrameKind() byte {
 	if e.verb == "exec" && (e.start.User != "" || len(e.start.Env) > 0) {
-		return api.FrameStartAs
+		return wire.FrameStartAs
 	}
-	return api.FrameStart
+	return wire.FrameStart
 }
 
 func (e *execCmd) run(ctx context.Context, t target, command []string) error {
@@ -155,7 +156,7 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 		begin = e.cli.mesh().Run
 	}
 	out, err := begin(ctx, t.String(), r)
-	if e.startFrameKind() == api.FrameStartAs && isStartFrameUnknownToAgent(err) {
+	if e.startFrameKind() == wire.FrameStartAs && isStartFrameUnknownToAgent(err) {
 		err = errors.New("the host of the copy runs an earlier release, which knows neither --user nor --env; upgrade it, or use ganglion run")
 	}
 	if err != nil {
@@ -206,7 +207,7 @@ func terminalSize() api.ExecSize {
 func (e *execCmd) sendInput(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
 	first := e.start
 	first.ExecStart = start
-	if api.WriteJSONFrame(w, e.startFrameKind(), first) != nil {
+	if wire.WriteJSONFrame(w, e.startFrameKind(), first) != nil {
 		return
 	}
 
@@ -218,7 +219,7 @@ func (e *execCmd) sendInput(ctx context.Context, w *io.PipeWriter, start api.Exe
 			for {
 				select {
 				case <-resized:
-					_ = api.WriteJSONFrame(w, api.FrameSize, terminalSize())
+					_ = wire.WriteJSONFrame(w, wire.FrameSize, terminalSize())
 				case <-ctx.Done():
 					return
 				}
@@ -229,30 +230,30 @@ func (e *execCmd) sendInput(ctx context.Context, w *io.PipeWriter, start api.Exe
 	buf := make([]byte, 32<<10)
 	for e.stdin {
 		n, err := e.cli.in.Read(buf)
-		if n > 0 && api.WriteFrame(w, api.FrameStdin, buf[:n]) != nil {
+		if n > 0 && wire.WriteFrame(w, wire.FrameStdin, buf[:n]) != nil {
 			return
 		}
 		if err != nil {
 			break
 		}
 	}
-	_ = api.WriteFrame(w, api.FrameStdin, nil) // signal EOF with an empty frame; closing the stream would end the command
+	_ = wire.WriteFrame(w, wire.FrameStdin, nil) // signal EOF with an empty frame; closing the stream would end the command
 	<-ctx.Done()
 }
 
 // receiveOutput prints the remote command's output until its end frame arrives, and returns that frame.
 func (e *execCmd) receiveOutput(out io.Reader) (end api.ExecEnd, err error) {
 	for {
-		kind, data, err := api.ReadFrame(out)
+		kind, data, err := wire.ReadFrame(out)
 		if err != nil {
 			return end, err
 		}
 		switch kind {
-		case api.FrameStdout:
+		case wire.FrameStdout:
 			_, err = e.cli.out.Write(data)
-		case api.FrameStderr:
+		case wire.FrameStderr:
 			_, err = e.cli.errs.Write(data)
-		case api.FrameEnd:
+		case wire.FrameEnd:
 			return end, json.Unmarshal(data, &end)
 		}
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // execAgent answers exec by echoing the request and the input.
@@ -26,26 +27,26 @@ func execAgent(t *testing.T, end api.ExecEnd) (addr string) {
 			return
 		}
 		_ = http.NewResponseController(w).EnableFullDuplex()
-		kind, start, err := api.ReadFrame(r.Body)
+		kind, start, err := wire.ReadFrame(r.Body)
 		if err != nil {
 			t.Error(err)
 		}
-		if kind != api.FrameStart { // as release 0.3
+		if kind != wire.FrameStart { // as release 0.3
 			w.Header().Set("Connection", "close")
-			api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in web/0: the request does not say what to run"))
+			wire.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in web/0: the request does not say what to run"))
 			return
 		}
 		var in []byte
 		for {
-			_, data, err := api.ReadFrame(r.Body)
+			_, data, err := wire.ReadFrame(r.Body)
 			if err != nil || len(data) == 0 {
 				break
 			}
 			in = append(in, data...)
 		}
-		_ = api.WriteFrame(w, api.FrameStdout, append([]byte(r.URL.RawQuery+" "), start...))
-		_ = api.WriteFrame(w, api.FrameStderr, in)
-		_ = api.WriteJSONFrame(w, api.FrameEnd, end)
+		_ = wire.WriteFrame(w, wire.FrameStdout, append([]byte(r.URL.RawQuery+" "), start...))
+		_ = wire.WriteFrame(w, wire.FrameStderr, in)
+		_ = wire.WriteJSONFrame(w, wire.FrameEnd, end)
 	})}
 	done := make(chan struct{})
 	go func() { srv.Serve(l); close(done) }()

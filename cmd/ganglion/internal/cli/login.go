@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -254,7 +255,7 @@ func (l *loginCmd) changeAddress(ctx context.Context) (res loginResult, err erro
 // fetchLoginDetails connects with the credentials, and asks for the operator of the token, the mesh's name and its hosts.
 func (l *loginCmd) fetchLoginDetails(ctx context.Context, identity *tls.Config, token string) (res loginResult, err error) {
 	res = loginResult{Addr: "https://" + l.addr, Dir: l.entry.Dir}
-	mesh := client.New(client.Config{Agent: api.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)})
+	mesh := client.New(client.Config{Agent: wire.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)})
 	defer mesh.Close()
 
 	if res.Operator, err = mesh.Operator(ctx, token); err != nil {

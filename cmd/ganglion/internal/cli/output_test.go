@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // twoHosts is an agent's host list for a small mesh.
@@ -209,7 +210,7 @@ func TestFollowEndsQuietlyWhenInterrupted(t *testing.T) {
 func TestEventsCommandPrintsAndFollowsEvents(t *testing.T) {
 	line := `{"specversion":"1.0","id":"01A","source":"/hosts/h1","type":"dev.ganglion.app.exited","subject":"app/web/2","time":"2026-01-02T03:04:05.678Z","datacontenttype":"application/json","causeid":"","revision":3,"seq":9,"data":{"pid":7,"code":null,"signal":"SIGKILL","why":"a b\u001b[2J","ran_ms":12}}`
 	f := newFakeAgent(t)
-	f.answer("/v1/events", lines{text: []string{line}, header: map[string]string{api.HeaderMissing: "h3"}})
+	f.answer("/v1/events", lines{text: []string{line}, header: map[string]string{wire.HeaderMissing: "h3"}})
 	got := f.run("events", "--since", "90s", "app.web.>")
 	when := time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC).Local().Format("2006-01-02 15:04:05.000")
 	want(t, "for people", got.out, when+`  app.web.2.exited              pid=7 code=null signal=SIGKILL why="a b\x1b[2J" ran_ms=12  @h1`+"\n")

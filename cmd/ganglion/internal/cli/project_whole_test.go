@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -58,7 +59,7 @@ func keepsProcesses(t *testing.T, m *virtual.Mesh, apps string, run func()) {
 }
 
 // expectAs is expect on another connection, such as that of an operator with a token.
-func expectAs(t *testing.T, operator *api.Client, code int, text, line string) {
+func expectAs(t *testing.T, operator *wire.Client, code int, text, line string) {
 	t.Helper()
 	if got := (invocation{agent: operator, limit: time.Hour}).run(t, strings.Fields(line)...); got.code != code || !strings.Contains(got.out+got.errs, text) {
 		t.Errorf("%s: exit %d, want %d and %q:\n%s%s", line, got.code, code, text, got.out, got.errs)

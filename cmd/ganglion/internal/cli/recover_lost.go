@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // recoverFromLostHosts carries out recover --lost: it restores the quorum without the hosts that are gone for good.
@@ -26,7 +27,7 @@ func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) 
 
 	// Prefer to reach the agent as root over ssh. Token authentication needs a leader, and the mesh has none.
 	if root := c.sshTransportAsRoot(lost...); root != nil {
-		c.agent = api.New("http://agent", root, "through ssh")
+		c.agent = wire.New("http://agent", root, "through ssh")
 	}
 
 	plan, err := c.mesh().RecoverQuorum(ctx, api.QuorumRequest{Lost: lost, Plan: true})

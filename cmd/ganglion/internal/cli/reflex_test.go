@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -46,7 +46,7 @@ func TestRecordedEventsCanBeReplayedAgainstRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		t.Fatal(err)
 	}

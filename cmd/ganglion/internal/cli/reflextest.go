@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -91,7 +92,7 @@ func (r *reflexTestCmd) run(ctx context.Context, pathOrName string) error {
 // compileRules compiles the reflex rules to test. The argument is either a path to their declarations, or the name of a rule
 // that is already deployed. It also sets the default of --tail.
 func (r *reflexTestCmd) compileRules(ctx context.Context, pathOrName string) (out []*reflexes.Rule, err error) {
-	judge, err := api.NewJudge()
+	judge, err := admit.NewJudge()
 	if err != nil {
 		return nil, err
 	}
@@ -104,11 +105,11 @@ func (r *reflexTestCmd) compileRules(ctx context.Context, pathOrName string) (ou
 		}
 		in := d.Intents
 		for _, x := range in.Reflexes {
-			list = append(list, api.ShowReflex(x, ""))
+			list = append(list, admit.ShowReflex(x, ""))
 		}
 		for _, a := range in.Apps {
 			for _, x := range a.Reflexes {
-				list = append(list, api.ShowReflex(x, a.Name))
+				list = append(list, admit.ShowReflex(x, a.Name))
 			}
 		}
 		if len(list) == 0 {

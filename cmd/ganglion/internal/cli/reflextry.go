@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
@@ -76,7 +77,7 @@ func printTrial(c *cli, rule api.TrialRule, trial api.Trial) {
 
 func printHostTrial(c *cli, rule api.TrialRule, host string, tried api.RuleTrial) {
 	if len(tried.Targets) == 0 {
-		fmt.Fprintf(c.out, "  %s: nothing of %s is on this host\n", host, api.ShowReflex(rule.Reflex, rule.App).Scope)
+		fmt.Fprintf(c.out, "  %s: nothing of %s is on this host\n", host, admit.ShowReflex(rule.Reflex, rule.App).Scope)
 	}
 
 	quiet, present := 0, false

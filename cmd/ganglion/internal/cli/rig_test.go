@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // fakeAgent is an HTTP server on a unix socket that answers as a test says.
@@ -55,7 +55,7 @@ func (f *fakeAgent) serve(w http.ResponseWriter, r *http.Request) {
 }
 
 // inProcess returns a connection without a socket, for tests in virtual time.
-func (f *fakeAgent) inProcess() *api.Client { return api.New("http://agent", f, f.addr) }
+func (f *fakeAgent) inProcess() *wire.Client { return wire.New("http://agent", f, f.addr) }
 
 // RoundTrip gives no cursor, so that a command pauses between two reads and time passes.
 func (f *fakeAgent) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -65,7 +65,7 @@ func (f *fakeAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	f.mux.ServeHTTP(w, r)
 	resp := w.Result()
-	resp.Header.Del(api.HeaderCursor)
+	resp.Header.Del(wire.HeaderCursor)
 	return resp, nil
 }
 
@@ -83,7 +83,7 @@ func (f *fakeAgent) answers(pattern string, values ...any) {
 		v := values[min(n, len(values)-1)]
 		n++
 		f.mu.Unlock()
-		w.Header().Set(api.HeaderCursor, time.Now().String())
+		w.Header().Set(wire.HeaderCursor, time.Now().String())
 		switch v := v.(type) {
 		case nil:
 			w.WriteHeader(http.StatusNoContent)
@@ -91,14 +91,14 @@ func (f *fakeAgent) answers(pattern string, values ...any) {
 			conn, _, _ := w.(http.Hijacker).Hijack()
 			conn.Close()
 		case error:
-			api.WriteError(w, v)
+			wire.WriteError(w, v)
 		case lines:
 			for key, value := range v.header {
 				w.Header().Add(key, value)
 			}
 			w.Write([]byte(strings.Join(v.text, "\n") + "\n"))
 		default:
-			api.WriteJSON(w, http.StatusOK, v)
+			wire.WriteJSON(w, http.StatusOK, v)
 		}
 	})
 }
@@ -156,7 +156,7 @@ type invocation struct {
 	stdin string
 	asks  bool
 	limit time.Duration
-	agent *api.Client // nil: env picks it
+	agent *wire.Client // nil: env picks it
 }
 
 func (i invocation) run(t *testing.T, args ...string) result {

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func declares(words ...string) intent.Intents {
@@ -69,7 +70,7 @@ func TestDiffCommandComparesVersionsAndFiles(t *testing.T) {
 	f.answer("GET /v1/apps/web/history", []api.AppVersion{{Version: "c", Outcome: "rolledback"}, {Version: "b", Current: true}, {Version: "b"}, {Version: "a"}})
 	f.mux.HandleFunc("GET /v1/intents", func(w http.ResponseWriter, r *http.Request) {
 		words := map[string]string{"a": "one", "": "two", "b": "two", "c": "three"}
-		api.WriteJSON(w, http.StatusOK, declares("/bin/web", words[r.URL.Query().Get("version")]))
+		wire.WriteJSON(w, http.StatusOK, declares("/bin/web", words[r.URL.Query().Get("version")]))
 	})
 	const changed = "~ app web\n    run.command  [\"/bin/web\",\"one\"] -> [\"/bin/web\",\"two\"]\n"
 	for args, w := range map[string]result{
@@ -93,7 +94,7 @@ func TestDiffAfterTheFirstUpdateWasRolledBack(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/apps/web/history", []api.AppVersion{{Version: "b", Outcome: "rolledback"}, {Version: "a", Current: true}})
 	f.mux.HandleFunc("GET /v1/intents", func(w http.ResponseWriter, r *http.Request) {
-		api.WriteJSON(w, http.StatusOK, declares("/bin/web", map[string]string{"": "good", "b": "bad"}[r.URL.Query().Get("version")]))
+		wire.WriteJSON(w, http.StatusOK, declares("/bin/web", map[string]string{"": "good", "b": "bad"}[r.URL.Query().Get("version")]))
 	})
 
 	want := result{

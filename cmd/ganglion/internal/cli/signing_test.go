@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // signer makes a key, and signs as minisign does.
@@ -45,7 +46,7 @@ func signingAgent(t *testing.T, public string, required bool) *fakeAgent {
 	f := newFakeAgent(t)
 	f.mux.HandleFunc("HEAD /v1/artifacts/{digest}", func(http.ResponseWriter, *http.Request) {})
 	f.mux.HandleFunc("POST /v1/artifacts/{digest}/spread", func(w http.ResponseWriter, r *http.Request) {
-		api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: r.PathValue("digest"), Hosts: []string{"h1"}})
+		wire.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: r.PathValue("digest"), Hosts: []string{"h1"}})
 	})
 	f.answer("GET /v1/signing", api.Signing{Required: required, Keys: []api.SigningKey{{Name: "release", Kind: "minisign", ID: "1234", Key: public}}})
 	f.answer("POST /v1/apply", api.ApplyResponse{})

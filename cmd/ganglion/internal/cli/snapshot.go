@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func snapshotCommand(c *cli) *cobra.Command {
@@ -237,12 +238,12 @@ returns when the change is committed, and ganglion status shows the progress.`,
 	cmd.Flags().StringVar(&packages, "packages", "", "push the packages in this directory, from a backup of the mesh")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreSnapshot(cmd.Context(), c, args[0], packages, api.RestoreRequest{NewMesh: newMesh}, yes, f.isJSON())
+		return restoreSnapshot(cmd.Context(), c, args[0], packages, wire.RestoreRequest{NewMesh: newMesh}, yes, f.isJSON())
 	}
 	return cmd
 }
 
-func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api.RestoreRequest, yes, asJSON bool) error {
+func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req wire.RestoreRequest, yes, asJSON bool) error {
 	operation := "restore " + path
 	if !yes && (!c.interactive || path == "-") {
 		c.interactive = false // standard input is the snapshot, or is not a terminal

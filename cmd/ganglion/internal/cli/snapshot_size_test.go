@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // appsWithText returns apps without copies, each with an argument of the given size for each of its words.
@@ -94,7 +95,7 @@ func TestMeshBeyondOneLogEntryIsRestoredOnAllVoters(t *testing.T) {
 		}
 
 		follower := m.Hosts[slices.IndexFunc(m.Hosts, func(h *virtual.Host) bool { return h.Name != mesh.Leader })]
-		if err := follower.PostOnce(t.Context(), "/v1/restore", "key", api.RestoreRequest{Restore: saved}, nil); err != nil {
+		if err := follower.PostOnce(t.Context(), "/v1/restore", "key", wire.RestoreRequest{Restore: saved}, nil); err != nil {
 			t.Fatal(err)
 		}
 		m.Host(mesh.Leader).Crash()

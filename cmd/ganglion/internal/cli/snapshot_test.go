@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // testBackup is a mesh of two hosts with an app of two copies on them.
@@ -73,8 +74,8 @@ func TestSnapshotSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFakeAgent(t)
-	f.answer("GET /v1/snapshot", api.Snapshot{Data: backupBytes(t, bare)})
-	f.answers("GET /v1/snapshot/keys", api.Keys{Keys: b.State.Trust()}, api.Errorf(api.CodeRejected, "h4 is no voter"))
+	f.answer("GET /v1/snapshot", wire.Snapshot{Data: backupBytes(t, bare)})
+	f.answers("GET /v1/snapshot/keys", wire.Keys{Keys: b.State.Trust()}, api.Errorf(api.CodeRejected, "h4 is no voter"))
 
 	got := f.run("snapshot", "save", path)
 	if got.code != 0 || !strings.Contains(got.errs, "keep it like a root password") ||
@@ -109,7 +110,7 @@ func TestSnapshotSave(t *testing.T) {
 		t.Errorf("into nowhere: %+v", got)
 	}
 	damaged := newFakeAgent(t)
-	damaged.answer("GET /v1/snapshot", api.Snapshot{Data: backupBytes(t, bare)[:99]})
+	damaged.answer("GET /v1/snapshot", wire.Snapshot{Data: backupBytes(t, bare)[:99]})
 	if got = damaged.run("snapshot", "save", path+"2"); got.code != 1 {
 		t.Errorf("a damaged answer: %+v", got)
 	}
@@ -138,7 +139,7 @@ func TestSnapshotRestore(t *testing.T) {
 	changes := api.ApplyResponse{Revision: 9, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeApp, Name: "late"}}}
 	f := newFakeAgent(t)
 	f.answer("POST /v1/restore", changes)
-	sent := func() (req api.RestoreRequest) {
+	sent := func() (req wire.RestoreRequest) {
 		_, body := f.request("/v1/restore")
 		if err := json.Unmarshal(body, &req); err != nil {
 			t.Fatal(err)
@@ -159,7 +160,7 @@ func TestSnapshotRestore(t *testing.T) {
 		len(req.Restore.Placements) != 2 || !strings.Contains(got.out, "restored, at revision 9") {
 		t.Errorf("%+v, %+v", got, req)
 	}
-	if r, body := f.request("/v1/restore"); r.Header.Get(api.HeaderRequest) == "" || bytes.Contains(body, []byte("gk")) {
+	if r, body := f.request("/v1/restore"); r.Header.Get(wire.HeaderRequest) == "" || bytes.Contains(body, []byte("gk")) {
 		t.Errorf("the write has no key, or keys travel: %s", body)
 	}
 	if got := f.run("snapshot", "restore", path, "--yes", "-o", "json"); got.code != 0 || !strings.HasPrefix(got.out, "{") {
