@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
@@ -20,7 +21,7 @@ func (c *Client) Apps(ctx context.Context) ([]AppStatus, error) {
 
 // Status returns the status of an app. If there is no such app, it returns an error with the code api.CodeNotFound.
 func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
-	if err := intent.CheckName(app); err != nil {
+	if err := syntax.CheckName(app); err != nil {
 		return AppStatus{}, api.Invalidf("status: %w", err)
 	}
 	list, _, err := c.StatusAfter(ctx, app, "")

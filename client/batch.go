@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Batch collects operations, and sends them to the leader in one request. The leader checks all of them first, and commits
@@ -266,7 +267,7 @@ func (c *Client) checkRollbackByPlan(ctx context.Context, app string, req api.Ro
 		return nil, err
 	}
 
-	trial := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{present.Apps[0].WithVolumesOf(earlier.Apps[0])}}}
+	trial := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{spec.WithVolumesOf(present.Apps[0], earlier.Apps[0])}}}
 	preview, _ := post[struct{ Parted []topology.PartedVolume }](ctx, c, "/v1/plan", nil, trial) // a refused plan says nothing about the rollback
 	if len(preview.Parted) > 0 && !req.PartVolumes {
 		return nil, api.RollbackPartsVolumes(preview.Parted)

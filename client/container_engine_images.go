@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // engineImage is the image that an app ran in Docker or podman before its import into the mesh.
@@ -106,7 +107,7 @@ func (s *imageSet) nameImportedImages(ctx context.Context) error {
 // Otherwise the first apply after an import from Docker or podman would look like an image upgrade.
 func (s *imageSet) keepCurrentIfSameContent(ctx context.Context, app intent.App, pulled *resolvedImage) *resolvedImage {
 	before := s.currentImage(app)
-	if !s.online || pulled.source == nil || intent.IsImagePath(pulled.name) || before.App != app.Name || before.Digest == pulled.digest {
+	if !s.online || pulled.source == nil || syntax.IsImagePath(pulled.name) || before.App != app.Name || before.Digest == pulled.digest {
 		return pulled
 	}
 	present, err := s.loadFromMesh(ctx, pulled.name, before.Digest)

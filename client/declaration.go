@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/load/docker"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -147,7 +148,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 	defer dep.Close()
 
 	in := &dep.decl.Intents
-	if err := dep.images.resolveApps(ctx, in, func(r intent.Run) bool { return intent.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
+	if err := dep.images.resolveApps(ctx, in, func(r intent.Run) bool { return syntax.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
 		return err
 	}
 	for _, job := range buildJobs(in, d.Path) {

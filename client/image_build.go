@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // buildJob is one image build, shared by all apps that declare the same build settings.
@@ -49,7 +50,7 @@ func buildJobs(intents *intent.Intents, path string) (jobs []*buildJob) {
 // newBuildJob translates a build declaration into the builder's options. It joins each value to its option by "=", so that
 // no value can be mistaken for an option.
 func newBuildJob(b intent.Build, path string) *buildJob {
-	plain := func(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
+	plain := func(s string) string { return strings.ReplaceAll(s, syntax.LiteralOpen, "${") }
 	job := &buildJob{context: b.Context, inlineDockerfile: plain(b.Inline)}
 	if !job.hasRemoteContext() {
 		job.context, _ = filepath.Abs(resolveRelativePath(path, b.Context)) // if this fails, the path stays empty and checkContext reports it

@@ -13,6 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MovedTag describes an image tag that now points to different content in its registry.
@@ -58,7 +60,7 @@ func applyPullPolicy(apps []intent.App, pull []string) error {
 // offline plan, which has no stored image to use instead of pulling.
 func (s *imageSet) mayPull(app intent.App) bool {
 	run := app.Run
-	return s.online && intent.IsImageName(run.Image) && run.Digest == "" && s.builtImageFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
+	return s.online && syntax.IsImageName(run.Image) && run.Digest == "" && s.builtImageFor(app) == nil && s.pushedDigest(run.Image, app.Name) == ""
 }
 
 // pinnedDigest returns the digest that the image of an app must have, or "" if any will do.
@@ -166,7 +168,7 @@ func (s *imageSet) movedTags(ctx context.Context, apps []intent.App) (moved []Mo
 			return nil, imageError(app, err)
 		}
 		full, _, _ := image.Defaults(app, im.image.Platforms[0].Config) // resolveApps reports the error
-		if im.digest == before.Digest || !full.WritesData() {
+		if im.digest == before.Digest || !spec.WritesData(full) {
 			continue
 		}
 		i := slices.IndexFunc(moved, func(m MovedTag) bool { return m.Name == im.name })

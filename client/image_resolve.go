@@ -16,7 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // imageArchs are the architectures on which agents run images.
@@ -198,7 +200,7 @@ func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedI
 // need not match.
 func (s *imageSet) currentImage(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
-		moved := im.App == app.Name && intent.IsImagePath(im.Name) && intent.IsImagePath(app.Run.Image)
+		moved := im.App == app.Name && syntax.IsImagePath(im.Name) && syntax.IsImagePath(app.Run.Image)
 		closer := found.App == "" || im.App == app.Name || s.belongsToSameProject(im, app) && !s.belongsToSameProject(found, app)
 		if moved || im.App != "" && im.Name == app.Run.Image && closer {
 			found = im
@@ -264,7 +266,7 @@ func (s *imageSet) hasLostLayer(ctx context.Context, im *resolvedImage) bool {
 		return false
 	}
 	list, _ := s.client.Packages(ctx) // if listing fails, the later push reports a missing layer
-	layers := intent.ImageLayers(im.image.Layers())
+	layers := spec.ImageLayers(im.image.Layers())
 	return slices.ContainsFunc(list, func(a api.Artifact) bool { return len(a.Hosts) == 0 && slices.Contains(layers, a.Digest) })
 }
 
@@ -276,7 +278,7 @@ func (s *imageSet) loadFromSource(ctx context.Context, name, pushed string, befo
 	archs := s.archsFor(cmp.Or(before.Name, name))
 	var src *source.Source
 	var err error
-	if intent.IsImagePath(name) {
+	if syntax.IsImagePath(name) {
 		src, err = source.FromFile(ctx, resolveRelativePath(s.path, name), archs)
 		err = api.Invalid(err)
 	} else if pushed != "" {

@@ -7,8 +7,8 @@ import (
 	"net/url"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Images lists the pushed images and those of apps.
@@ -64,7 +64,7 @@ func (c *Client) RemoveImage(ctx context.Context, name string) (string, error) {
 // normalizeImageName returns the name under which the mesh keeps an image.
 func normalizeImageName(typed string) (string, error) {
 	name, err := source.NormalizeImageName(typed)
-	if err != nil || !intent.IsImageName(typed) {
+	if err != nil || !syntax.IsImageName(typed) {
 		return "", api.Invalidf("%q is not the name of an image, such as shop:1.2; the image itself comes through standard input", typed)
 	}
 	return name, nil

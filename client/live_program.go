@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/live/sandbox"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // LiveDeclaration describes a live program, such as an autoscaler, and names the group of apps that it manages.
@@ -305,9 +306,9 @@ func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.Ap
 
 // packAndPinLocalSource packs the local source of a file or a volume, and records the digest in p.pins, unless it is there already.
 func (p *LiveProgram) packAndPinLocalSource(ctx context.Context, source string) error {
-	name := intent.SourcePin(source)
+	name := syntax.SourcePin(source)
 	switch {
-	case !intent.LocalSource(source) || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == name }):
+	case !syntax.LocalSource(source) || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == name }):
 		return nil
 	case len(p.pins) == intent.MaxPins:
 		return p.invalidError(fmt.Errorf("it names more than %d images, packages and sources; split it into several sets", intent.MaxPins))

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
@@ -51,7 +52,7 @@ func (c *Client) packLocalPackages(ctx context.Context, intents *intent.Intents,
 	}
 	made := map[source]*artifact.LocalPackage{}
 	for i := range intents.Apps {
-		packages.remote = append(packages.remote, slices.DeleteFunc(intents.Apps[i].Sources(), intent.LocalSource)...)
+		packages.remote = append(packages.remote, slices.DeleteFunc(intents.Apps[i].Sources(), syntax.LocalSource)...)
 		intents.Apps[i], err = intents.Apps[i].WithSources(func(source string, directory bool) (string, error) {
 			return packages.packSource(ctx, program.ResolveUnicodePath(resolveRelativePath(path, source)), directory)
 		})

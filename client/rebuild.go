@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // RebuildRequest names the backup from which to rebuild a mesh that has lost all its hosts.
@@ -290,7 +291,7 @@ func assumedHomes(a state.App, backedUpLater []int) (homes []state.Home) {
 		if !had {
 			h = state.Home{N: n, Host: unknownHome}
 		}
-		h.Checkpoint.Filled = topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " "))
+		h.Checkpoint.Filled = topology.DirSet(strings.Join(spec.VolumeDirs(a.Spec), " "))
 		homes = append(homes, h)
 	}
 	return homes

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 )
 
@@ -22,7 +23,7 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 		return nil, err
 	}
 
-	dataApps := slices.DeleteFunc(slices.Clone(dep.decl.Intents.Apps), func(app intent.App) bool { return !app.WritesData() || len(app.Secrets) == 0 })
+	dataApps := slices.DeleteFunc(slices.Clone(dep.decl.Intents.Apps), func(app intent.App) bool { return !spec.WritesData(app) || len(app.Secrets) == 0 })
 	if len(dataApps) == 0 {
 		return lines, nil
 	}
@@ -62,7 +63,7 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 // string. Only stateful apps are checked. A plan does not list this as a changed secret, because empty values are not stored
 // as secrets.
 func (dep *Deployment) warningsForBlankSecrets(ctx context.Context) (lines []string, _ error) {
-	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, intent.App.WritesData) {
+	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, spec.WritesData) {
 		return nil, nil
 	}
 	mesh, err := dep.client.fetchExistingApps(ctx)
@@ -73,7 +74,7 @@ func (dep *Deployment) warningsForBlankSecrets(ctx context.Context) (lines []str
 	for _, app := range dep.decl.Intents.Apps {
 		before := mesh.specs[app.Name]
 		for _, secret := range slices.Sorted(maps.Keys(before.Secrets)) {
-			if app.WritesData() && emptiesSecret(before, app, secret) {
+			if spec.WritesData(app) && emptiesSecret(before, app, secret) {
 				lines = append(lines,
 					fmt.Sprintf("secret %s is emptied, and the data of %s may depend on its present value; to keep that, leave its variable unset", secret, app.Name))
 			}

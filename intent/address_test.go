@@ -3,11 +3,13 @@ package intent
 import (
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestParseAddressAcceptsOnlyHostAddressesWithAPrefix(t *testing.T) {
 	for _, good := range []string{"10.0.0.10/24", "10.0.0.10/32", "10.0.0.0/31", "10.0.0.1/31", "2001:db8::10/64", "2001:db8::/64", "fd00::1/128"} {
-		p, err := ParseAddress(good)
+		p, err := syntax.ParseAddress(good)
 		if err != nil || p.String() != good {
 			t.Errorf("%s: %s, %v", good, p, err)
 		}
@@ -36,7 +38,7 @@ func TestParseAddressAcceptsOnlyHostAddressesWithAPrefix(t *testing.T) {
 		"10.0.1.255/23":      "broadcast",
 		"255.255.255.255/32": "broadcast",
 	} {
-		if _, err := ParseAddress(bad); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := syntax.ParseAddress(bad); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want it refused for %s", bad, err, want)
 		}
 	}

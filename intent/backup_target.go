@@ -1,10 +1,11 @@
 package intent
 
 import (
-	"maps"
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // BackupTarget is a restic repository that takes the backups of volumes, and of the mesh itself.
@@ -41,17 +42,6 @@ const (
 	maxKnownHosts       = 16 << 10
 )
 
-// SecretNames returns the names of the secrets that the target uses, sorted.
-func (t BackupTarget) SecretNames() []string {
-	names := slices.AppendSeq([]string{t.Password, t.SSHKey}, maps.Values(t.Secrets))
-	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-// Local reports whether the repository is a local path, which each host resolves in its own file system.
-func (t BackupTarget) Local() bool { return strings.HasPrefix(t.Repository, "/") }
-
 func (t BackupTarget) withDefaults() BackupTarget {
 	setDefault(&t.Check, defaultTargetCheck)
 	t.Mesh = mapPointer(t.Mesh, func(m MeshBackup) MeshBackup {
@@ -78,7 +68,7 @@ func (t BackupTarget) Validate() error { return asError(t.problems()) }
 func (t BackupTarget) problems() []Problem {
 	var collector problemCollector
 	f := collector.rootFieldPath()
-	f.at("name").failIf(CheckName(t.Name))
+	f.at("name").failIf(syntax.CheckName(t.Name))
 
 	checkRepository(f.at("repository"), t.Repository)
 	if t.Password == "" {
@@ -105,7 +95,7 @@ func (t BackupTarget) problems() []Problem {
 // checkSecretName validates the name of a secret. The message does not quote name, which may be the secret's value,
 // written there by mistake.
 func (f field) checkSecretName(name string) {
-	if CheckName(name) != nil {
+	if syntax.CheckName(name) != nil {
 		f.fail("want the name of a secret, not its value; store the value with ganglion secret set NAME")
 	}
 }
@@ -116,8 +106,8 @@ func checkRepository(f field, repository string) {
 	switch {
 	case repository == "":
 		f.fail("a repository is required, as in repository = \"s3:https://s3.example.com/bucket\"")
-	case len(repository) > MaxText || strings.ContainsFunc(repository, func(r rune) bool { return r < ' ' || r == 0x7f }):
-		f.fail("want one line of at most %d bytes", MaxText)
+	case len(repository) > syntax.MaxText || strings.ContainsFunc(repository, func(r rune) bool { return r < ' ' || r == 0x7f }):
+		f.fail("want one line of at most %d bytes", syntax.MaxText)
 	case strings.HasPrefix(repository, "/"):
 		if repository == "/" || path.Clean(repository) != strings.TrimSuffix(repository, "/") {
 			f.fail("want the plain absolute path of a directory")
@@ -182,11 +172,11 @@ func (t BackupTarget) checkVariables(f field) {
 		switch {
 		case !at.checkResticVariable(name):
 		case twice:
-			at.fail("%s is set by secrets too; keep one", quote(name))
+			at.fail("%s is set by secrets too; keep one", syntax.Quote(name))
 		case slices.Contains([]string{"KEY", "PASSWORD", "SECRET", "TOKEN", "SAS"}, name[strings.LastIndex(name, "_")+1:]):
 			at.fail("every operator could read this credential; store it with ganglion secret set NAME, and write secrets = { %s = \"NAME\" }", name)
 		default:
-			at.checkText(t.Env[name], MaxText)
+			at.checkText(t.Env[name], syntax.MaxText)
 		}
 	}
 }
@@ -207,7 +197,7 @@ func (f field) checkResticVariable(name string) bool {
 
 	if len(name) > MaxEnvName || !envForm().MatchString(name) || !known || runsCode {
 		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates",
-			quote(name))
+			syntax.Quote(name))
 		return false
 	}
 	return true

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Build makes the image of an app on the client, with docker, podman or buildah. Run.Image is the
@@ -34,15 +36,15 @@ func (r Run) checkBuild(run field) {
 		f.fail("an app runs an image or a package; keep one of build and artifact")
 	case r.Digest != "" || len(r.Layers) > 0:
 		f.fail("run.digest pins an image, and build makes a new one; keep one of them")
-	case IsImagePath(r.Image) || strings.HasPrefix(r.Image, "sha256:") || strings.Contains(r.Image, "@"):
+	case syntax.IsImagePath(r.Image) || strings.HasPrefix(r.Image, "sha256:") || strings.Contains(r.Image, "@"):
 		run.at("image").fail("with build, it names the result; write a name such as shop:1.2, or leave it out")
 	case b.Inline != "" && b.Dockerfile != "":
 		f.at("inline").fail("inline and dockerfile exclude each other; keep one of them")
 	}
 
-	f.at("context").checkText(b.Context, MaxText)
-	f.at("dockerfile").checkText(b.Dockerfile, MaxText)
-	f.at("target").checkText(b.Target, MaxText)
+	f.at("context").checkText(b.Context, syntax.MaxText)
+	f.at("dockerfile").checkText(b.Dockerfile, syntax.MaxText)
+	f.at("target").checkText(b.Target, syntax.MaxText)
 	f.at("inline").checkBuildText(b.Inline, maxInline)
 
 	if len(b.Args) > MaxEnv || len(b.Options) > MaxArgv {
@@ -51,15 +53,15 @@ func (r Run) checkBuild(run field) {
 	}
 	for _, name := range sortedKeys(b.Args) {
 		at := f.at("args").key(name)
-		if name == "" || len(name) > MaxText || strings.ContainsFunc(name, func(c rune) bool { return c == '=' || c == ' ' || !unicode.IsPrint(c) }) {
-			at.fail("%s is not the name of an ARG", quote(name))
+		if name == "" || len(name) > syntax.MaxText || strings.ContainsFunc(name, func(c rune) bool { return c == '=' || c == ' ' || !unicode.IsPrint(c) }) {
+			at.fail("%s is not the name of an ARG", syntax.Quote(name))
 		}
 		at.checkBuildText(b.Args[name], MaxWord)
 	}
 	for i, word := range b.Options {
 		at := f.at("options").item(i)
 		if at.checkBuildText(word, MaxWord); word == "--" || i == 0 && !strings.HasPrefix(word, "-") {
-			at.fail("%s is not an option; write one such as --no-cache", quote(word))
+			at.fail("%s is not an option; write one such as --no-cache", syntax.Quote(word))
 		}
 	}
 }
@@ -72,8 +74,8 @@ func (f field) checkBuildText(s string, maxBytes int) {
 		return
 	}
 	if !utf8.ValidString(s) || strings.ContainsRune(s, 0) {
-		f.fail("%s is not UTF-8 without NUL", quote(s))
-	} else if names, err := Placeholders(s); err == nil && len(names) > 0 {
+		f.fail("%s is not UTF-8 without NUL", syntax.Quote(s))
+	} else if names, err := syntax.Placeholders(s); err == nil && len(names) > 0 {
 		f.fail("${%s} has no value during a build; pass it to the copy in run.env", names[0])
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The schemes of an http check. With SchemeHTTPS the certificate is not verified.
@@ -74,13 +75,13 @@ func checkHeaders(f field, headers map[string]string, ports map[string]Port) {
 		at, value, lower := f.key(name), headers[name], strings.ToLower(name)
 		switch {
 		case !headerForm().MatchString(name):
-			at.fail("%s is not the name of a header; write headers = { Host = \"example.org\" }", quote(name))
+			at.fail("%s is not the name of a header; write headers = { Host = \"example.org\" }", syntax.Quote(name))
 		case seen[lower]:
-			at.fail("%s is set twice; names of headers ignore case", quote(name))
+			at.fail("%s is set twice; names of headers ignore case", syntax.Quote(name))
 		case strings.ContainsFunc(value, unicode.IsControl):
 			at.fail("the value has a line break or another control character; remove it")
 		case lower == "host" && (value == "" || strings.ContainsAny(value, " /")):
-			at.fail("%s is not a host; write NAME or NAME:PORT", quote(value))
+			at.fail("%s is not a host; write NAME or NAME:PORT", syntax.Quote(value))
 		default:
 			at.checkTemplate(value, ports)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The values of Run.Seccomp.
@@ -90,7 +91,7 @@ func (a App) checkContainer(f field) {
 	case len(longest) > maxHostname:
 		f.at("hostname").fail("%d characters, with four digits for ${copy.n}; at most %d are allowed", len(longest), maxHostname)
 	case !hostnameForm().MatchString(longest):
-		f.at("hostname").fail("%s is not a hostname; use letters, digits, '-', '.' and ${copy.n}, as in \"db-${copy.n}\"", quote(r.Hostname))
+		f.at("hostname").fail("%s is not a hostname; use letters, digits, '-', '.' and ${copy.n}, as in \"db-${copy.n}\"", syntax.Quote(r.Hostname))
 	}
 
 	f.at("shm_size").checkMemoryFSSize(r.ShmSize)
@@ -113,27 +114,27 @@ func (a App) checkTmpfs(f field) {
 
 	for i, t := range a.Run.Tmpfs {
 		at := f.key(t.Path)
-		at.checkText(t.Path, MaxText)
+		at.checkText(t.Path, syntax.MaxText)
 		switch {
 		case !path.IsAbs(t.Path) || path.Clean(t.Path) != t.Path || t.Path == "/":
-			at.fail("%s is not a directory in the image; write an absolute path without a final slash, as in /run", quote(t.Path))
+			at.fail("%s is not a directory in the image; write an absolute path without a final slash, as in /run", syntax.Quote(t.Path))
 		case t.Path == "/dev/shm":
 			at.fail("/dev/shm lies in memory already; set its size with run.shm_size")
 		case t.Path == "/dev" || pathtree.Within(t.Path, "/proc") || pathtree.Within(t.Path, "/sys"):
-			at.fail("%s belongs to the kernel; name another directory", quote(t.Path))
+			at.fail("%s belongs to the kernel; name another directory", syntax.Quote(t.Path))
 		case i > 0 && t.Path == a.Run.Tmpfs[i-1].Path:
-			at.fail("%s is declared twice", quote(t.Path))
+			at.fail("%s is declared twice", syntax.Quote(t.Path))
 		}
 
 		for _, name := range sortedKeys(a.Volumes) {
 			if v := a.Volumes[name].Path; v != "" && path.Clean(v) == t.Path {
-				at.fail("%s is the path of volume %s too; keep one", quote(t.Path), quote(name))
+				at.fail("%s is the path of volume %s too; keep one", syntax.Quote(t.Path), syntax.Quote(name))
 			}
 		}
 
 		at.at("size").checkMemoryFSSize(t.Size)
 		if t.Mode != "" && !modeForm().MatchString(t.Mode) {
-			at.at("mode").fail("%s is not a mode; write three or four octal digits, as in \"0755\"", quote(t.Mode))
+			at.at("mode").fail("%s is not a mode; write three or four octal digits, as in \"0755\"", syntax.Quote(t.Mode))
 		}
 	}
 }
@@ -147,10 +148,10 @@ func (r Run) checkSysctls(f field) {
 
 	for _, name := range sortedKeys(r.Sysctls) {
 		at, network := f.key(name), strings.HasPrefix(name, "net.")
-		at.checkText(r.Sysctls[name], MaxText)
+		at.checkText(r.Sysctls[name], syntax.MaxText)
 		switch {
 		case len(name) > MaxEnvName || !sysctlForm().MatchString(name):
-			at.fail("%s is not the name of a sysctl, such as net.core.somaxconn", quote(name))
+			at.fail("%s is not the name of a sysctl, such as net.core.somaxconn", syntax.Quote(name))
 		case network && r.HostNetwork():
 			at.fail("%s would change the host's network; add network = %q, or set it on the hosts", name, NetworkOwn)
 		case !network && !strings.HasPrefix(name, "fs.mqueue.") && !slices.Contains(ipcSysctls, name):

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func (r Run) checkEnv(f field, ports map[string]Port) {
@@ -29,10 +31,10 @@ func (f field) checkEnvName(name string, r Run) bool {
 	}
 	switch {
 	case len(name) > MaxEnvName || !formed:
-		f.fail("%s is not the name of an environment variable", quote(name))
+		f.fail("%s is not the name of an environment variable", syntax.Quote(name))
 		return false
 	case strings.HasPrefix(name, "GANGLION_") || r.Image == "" && isSetByAgent(name):
-		f.fail("%s is set by the agent; choose another name", quote(name))
+		f.fail("%s is set by the agent; choose another name", syntax.Quote(name))
 	}
 	return true
 }
@@ -49,7 +51,7 @@ const (
 // large number of variables or secrets, or ${secret.NAME.value}.
 func (a App) WideForms() bool {
 	isUnusualName := func(name string) bool {
-		return !envForm().MatchString(name) || isSetByAgent(name) || name == SecretsDirEnv && len(a.Secrets) > 0
+		return !envForm().MatchString(name) || isSetByAgent(name) || name == syntax.SecretsDirEnv && len(a.Secrets) > 0
 	}
 
 	for name := range a.Run.Env { // order does not matter
@@ -63,10 +65,10 @@ func (a App) WideForms() bool {
 		}
 	}
 
-	found := len(a.Run.Env) > legacyMaxEnv || len(a.Secrets) > legacyMaxSecrets || a.Stop.Signal != "" && !slices.Contains(signals, a.Stop.Signal)
+	found := len(a.Run.Env) > legacyMaxEnv || len(a.Secrets) > legacyMaxSecrets || a.Stop.Signal != "" && !slices.Contains(syntax.Signals(), a.Stop.Signal)
 	if len(a.Secrets) > 0 {
-		a.eachPlaceholder(SecretPlaceholder, field{}, func(_ field, name string) {
-			_, value := ParseSecretValue(name)
+		a.eachPlaceholder(syntax.SecretPlaceholder, field{}, func(_ field, name string) {
+			_, value := syntax.ParseSecretValue(name)
 			found = found || value
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // File is a file or a directory that is deployed with an app. Its key in App.Files is the path at which the copy sees
@@ -34,9 +35,6 @@ const MaxFiles = 64
 // MaxContent is the size limit of File.Content, in bytes.
 const MaxContent = 128 << 10
 
-// PlaceholderFilesDir is the placeholder for the directory that holds the entries of App.Files with a relative path.
-const PlaceholderFilesDir = "files.dir"
-
 // Permissions returns Mode as a number. ok is false if Mode is empty or invalid.
 func (file File) Permissions() (mode uint32, ok bool) {
 	n, err := strconv.ParseUint(file.Mode, 8, 32)
@@ -59,22 +57,14 @@ func (file File) IDs() (uid, gid int, ok bool) {
 
 // Secrets returns the names of the secrets whose values are inserted into Content.
 func (file File) Secrets() (names []string) {
-	all, _ := Placeholders(file.Content) // Validate reports the error
+	all, _ := syntax.Placeholders(file.Content) // Validate reports the error
 	for _, placeholder := range all {
-		if name, ok := ParseSecretValue(placeholder); ok {
+		if name, ok := syntax.ParseSecretValue(placeholder); ok {
 			names = append(names, name)
 		}
 	}
 	return names
 }
-
-// LocalSource reports whether a File.Source or Volume.Source is still a local path. "ganglion apply" uploads such a path and
-// replaces it with a digest.
-func LocalSource(source string) bool { return source != "" && !strings.HasPrefix(source, "sha256:") }
-
-// SourcePin returns the lookup key for a local path that was uploaded in advance with Mesh.PinSource. A live program runs on
-// the leader and cannot read the client's files, so it finds the upload under this key.
-func SourcePin(source string) string { return "source " + source }
 
 // Sources returns the Source fields of the app's files and volumes, sorted and without duplicates.
 func (a App) Sources() (list []string) {
@@ -86,12 +76,12 @@ func (a App) Sources() (list []string) {
 func (a App) eachSource(visit func(field, source string)) {
 	for _, key := range sortedKeys(a.Files) {
 		if source := a.Files[key].Source; source != "" {
-			visit("files."+FieldKey(key)+".source", source)
+			visit("files."+syntax.FieldKey(key)+".source", source)
 		}
 	}
 	for _, name := range sortedKeys(a.Volumes) {
 		if source := a.Volumes[name].Source; source != "" {
-			visit("volumes."+FieldKey(name)+".source", source)
+			visit("volumes."+syntax.FieldKey(name)+".source", source)
 		}
 	}
 }
@@ -102,17 +92,17 @@ func (a App) eachSource(visit func(field, source string)) {
 func (a App) WithSources(pack func(source string, directory bool) (string, error)) (_ App, err error) {
 	a.Files, a.Volumes = maps.Clone(a.Files), maps.Clone(a.Volumes)
 	for _, key := range sortedKeys(a.Files) {
-		if f := a.Files[key]; LocalSource(f.Source) {
+		if f := a.Files[key]; syntax.LocalSource(f.Source) {
 			if f.Source, err = pack(f.Source, false); err != nil {
-				return a, fmt.Errorf("files.%s.source: %w", FieldKey(key), err)
+				return a, fmt.Errorf("files.%s.source: %w", syntax.FieldKey(key), err)
 			}
 			a.Files[key] = f
 		}
 	}
 	for _, name := range sortedKeys(a.Volumes) {
-		if v := a.Volumes[name]; LocalSource(v.Source) {
+		if v := a.Volumes[name]; syntax.LocalSource(v.Source) {
 			if v.Source, err = pack(v.Source, v.File == ""); err != nil {
-				return a, fmt.Errorf("volumes.%s.source: %w", FieldKey(name), err)
+				return a, fmt.Errorf("volumes.%s.source: %w", syntax.FieldKey(name), err)
 			}
 			a.Volumes[name] = v
 		}
@@ -142,7 +132,7 @@ func (a App) checkFiles(f field) {
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.at("volumes").key(name).at("source")
 		if at.checkSource(v.Source); v.Source != "" && v.From != "" {
-			at.fail("the files of this volume belong to %s; give the source to that volume", quote(v.From))
+			at.fail("the files of this volume belong to %s; give the source to that volume", syntax.Quote(v.From))
 		}
 	}
 
@@ -158,40 +148,40 @@ func (a App) checkFiles(f field) {
 		relative = relative || !path.IsAbs(key)
 	}
 
-	a.eachPlaceholder(PlaceholderFilesDir, f, func(at field, _ string) {
+	a.eachPlaceholder(syntax.PlaceholderFilesDir, f, func(at field, _ string) {
 		if !relative {
-			at.fail(`${%s}: the app has no file with a relative path; add one, as in file "app.conf" { … }`, PlaceholderFilesDir)
+			at.fail(`${%s}: the app has no file with a relative path; add one, as in file "app.conf" { … }`, syntax.PlaceholderFilesDir)
 		}
 	})
 }
 
 func (a App) checkFilePath(f field, key string) {
 	before := len(f.collector.problems)
-	f.checkText(key, MaxText)
+	f.checkText(key, syntax.MaxText)
 	_, mounted := a.Mounts[key]
 	switch {
 	case len(f.collector.problems) > before:
 		return
 	case key == "/" || path.Clean(key) == "." || !pathStaysInsideDir(key):
-		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", quote(key), PlaceholderFilesDir)
+		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", syntax.Quote(key), syntax.PlaceholderFilesDir)
 	case path.Clean(key) != key:
-		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))
+		f.fail("%s is not a plain path; write %s", syntax.Quote(key), syntax.Quote(path.Clean(key)))
 	case slices.ContainsFunc(systemPaths, func(dir string) bool { return pathtree.Within(key, dir) }):
-		f.fail("%s belongs to the kernel; choose another path", quote(key))
+		f.fail("%s belongs to the kernel; choose another path", syntax.Quote(key))
 	case !path.IsAbs(key) && a.Files[key].Writable && a.Files[key].Secrets() != nil:
 		f.fail("a file with the value of a secret is writable only at an absolute path; leave writable out")
 	case mounted:
-		f.fail("a mount has the path %s too; keep one", quote(key))
+		f.fail("a mount has the path %s too; keep one", syntax.Quote(key))
 	}
 
 	for _, name := range sortedKeys(a.Volumes) {
 		if key != "" && a.Volumes[name].Path == key {
-			f.fail("volume %s has the path %s too; keep one, or give the volume a source", quote(name), quote(key))
+			f.fail("volume %s has the path %s too; keep one, or give the volume a source", syntax.Quote(name), syntax.Quote(key))
 		}
 	}
 	for _, other := range sortedKeys(a.Files) {
 		if other != key && other != "" && pathtree.Within(key, other) && (a.Files[other].Source == "" || !path.IsAbs(key)) {
-			f.fail("%s lies in the file %s; give them separate paths", quote(key), quote(other))
+			f.fail("%s lies in the file %s; give them separate paths", syntax.Quote(key), syntax.Quote(other))
 		}
 	}
 }
@@ -218,20 +208,20 @@ func (file File) check(f field, a App) {
 
 func (file File) checkModeAndOwner(f field) {
 	if _, ok := file.Permissions(); !ok && file.Mode != "" {
-		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, quote(file.Mode))
+		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, syntax.Quote(file.Mode))
 	}
 	if _, _, ok := file.IDs(); !ok && file.Owner != "" {
-		f.at("owner").fail(`%s is not UID or UID:GID in numbers, as in "999:999"`, quote(file.Owner))
+		f.at("owner").fail(`%s is not UID or UID:GID in numbers, as in "999:999"`, syntax.Quote(file.Owner))
 	}
 }
 
 // checkSource validates the Source of a File or a Volume.
 func (f field) checkSource(s string) {
-	f.checkText(s, MaxText)
+	f.checkText(s, syntax.MaxText)
 	switch {
-	case strings.HasPrefix(s, "sha256:") && !digestForm().MatchString(s):
-		f.fail("%s is not sha256: and 64 hex digits", quote(s))
+	case strings.HasPrefix(s, "sha256:") && !syntax.DigestForm().MatchString(s):
+		f.fail("%s is not sha256: and 64 hex digits", syntax.Quote(s))
 	case strings.Contains(s, "://"):
-		f.fail("%s is not fetched; download it, and name the local file", quote(s))
+		f.fail("%s is not fetched; download it, and name the local file", syntax.Quote(s))
 	}
 }

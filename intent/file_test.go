@@ -73,11 +73,3 @@ func TestWithSourcesPacksLocalSourcesOnly(t *testing.T) {
 		t.Errorf("want the two paths of the app that was not packed: %v", problems)
 	}
 }
-
-// The source is part of the version also where the volume is STATE_DIR.
-func TestWithVolumesOfTakesTheStateDirSourceFromTheOtherVersion(t *testing.T) {
-	with := func(source string) App { return App{Volumes: map[string]Volume{"state": {Source: source}}} }
-	if got := with("new").WithVolumesOf(with("old")).Volumes["state"].Source; got != "old" {
-		t.Errorf("source %q", got)
-	}
-}

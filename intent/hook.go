@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Hook is the command that the run action of a reflex executes.
@@ -24,7 +26,7 @@ const (
 func (a Action) Hook() (Hook, error) {
 	h := Hook{Argv: []string{a.Target}, User: a.Args["user"], Timeout: defaultHookTimeout}
 	if !strings.HasPrefix(a.Target, "/") {
-		return h, fmt.Errorf("%s is not the absolute path of a program on the hosts", quote(a.Target))
+		return h, fmt.Errorf("%s is not the absolute path of a program on the hosts", syntax.Quote(a.Target))
 	}
 
 	named := []string{"user", "timeout"}
@@ -40,14 +42,14 @@ func (a Action) Hook() (Hook, error) {
 	}
 
 	if h.User != "" && !userForm().MatchString(h.User) {
-		return h, fmt.Errorf("user %s is not the name or number of a user", quote(h.User))
+		return h, fmt.Errorf("user %s is not the name or number of a user", syntax.Quote(h.User))
 	}
 	if s := a.Args["timeout"]; s != "" {
 		if err := h.Timeout.UnmarshalText([]byte(s)); err != nil {
 			return h, err
 		}
 		if h.Timeout < 100*Millisecond || h.Timeout > maxHookTimeout {
-			return h, fmt.Errorf("timeout = %s is out of bounds; want 100ms to %s", quote(s), maxHookTimeout)
+			return h, fmt.Errorf("timeout = %s is out of bounds; want 100ms to %s", syntax.Quote(s), maxHookTimeout)
 		}
 	}
 	return h, nil

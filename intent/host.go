@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // AllHosts is the name of the Host declaration that applies to every host.
@@ -47,7 +48,7 @@ func CheckHostBlock(name string) error {
 	if name == AllHosts {
 		return nil
 	}
-	return CheckName(name)
+	return syntax.CheckName(name)
 }
 
 // Validate returns the problems of one host declaration. Their field paths are relative to the declaration.

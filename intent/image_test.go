@@ -48,11 +48,3 @@ func TestStopSignalDefaultsToThatOfTheImage(t *testing.T) {
 		t.Errorf("shown as %+v: the next apply would take the image's signal", got)
 	}
 }
-
-func TestWhichContainerUsersCountAsRoot(t *testing.T) {
-	for user, root := range map[string]bool{"": true, "root": true, "0": true, "00:5": true, "root:www": true, "10": false, "www:root": false} {
-		if got := (Run{Image: "web", User: user}).RootField() != ""; got != root {
-			t.Errorf("user %q: root is %v", user, got)
-		}
-	}
-}

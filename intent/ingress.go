@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // IngressName names the ingress of a mesh in changes, events and commands. A mesh has only one.
@@ -70,11 +72,6 @@ func (in Ingress) withoutDefaults() Ingress {
 	return in
 }
 
-// RunsOn reports whether a host is an ingress host.
-func (in Ingress) RunsOn(host string) bool {
-	return len(in.Hosts) == 0 || slices.Contains(in.Hosts, host)
-}
-
 // Trusted returns the valid entries of TrustedProxies.
 func (in Ingress) Trusted() (list []netip.Prefix) { return parseNetworks(in.TrustedProxies) }
 
@@ -96,17 +93,6 @@ func parseNetwork(s string) (netip.Prefix, bool) {
 	return p.Masked(), err == nil
 }
 
-// SecretNames returns the secrets of the DNS hook, sorted.
-func (in Ingress) SecretNames() (names []string) {
-	if in.DNSHook != nil {
-		for _, name := range in.DNSHook.Secrets {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
 // Validate returns the problems of the ingress declaration. Their field paths are relative to the declaration.
 func (in Ingress) Validate() error { return asError(in.problems()) }
 
@@ -114,7 +100,7 @@ func (in Ingress) problems() []Problem {
 	var s problemCollector
 	f := s.rootFieldPath()
 	if in = in.WithDefaults(); in.Address != "" {
-		_, err := ParseAddress(in.Address)
+		_, err := syntax.ParseAddress(in.Address)
 		f.at("address").failIf(err)
 	}
 
@@ -146,7 +132,7 @@ func (in Ingress) checkLoadBalancerSettings(f field) {
 	f.at("trusted_proxies").checkNetworks(in.TrustedProxies)
 	f.at("public_port").checkPort(in.PublicPort)
 	if in.HealthPath != "" && (in.HealthPath == "/" || !isPlainPath(in.HealthPath)) {
-		f.at("health_path").fail("%s is not a plain path below /, such as /ingress-health; it hides that path of every route", quote(in.HealthPath))
+		f.at("health_path").fail("%s is not a plain path below /, such as /ingress-health; it hides that path of every route", syntax.Quote(in.HealthPath))
 	}
 	if in.DefaultCertificate != "" {
 		f.at("default_certificate").failIf(checkDNSName(strings.TrimPrefix(in.DefaultCertificate, "*.")))
@@ -157,10 +143,10 @@ func (in Ingress) checkLoadBalancerSettings(f field) {
 }
 
 func (in Ingress) checkACME(f field) {
-	if addr, err := mail.ParseAddress(in.Email); in.Email != "" && (err != nil || addr.Address != in.Email || len(in.Email) > MaxText) {
-		f.at("email").fail("%s is not a mail address such as ops@example.com", quote(in.Email))
+	if addr, err := mail.ParseAddress(in.Email); in.Email != "" && (err != nil || addr.Address != in.Email || len(in.Email) > syntax.MaxText) {
+		f.at("email").fail("%s is not a mail address such as ops@example.com", syntax.Quote(in.Email))
 	}
-	if u, err := url.Parse(in.Authority); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || len(in.Authority) > MaxText {
+	if u, err := url.Parse(in.Authority); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || len(in.Authority) > syntax.MaxText {
 		f.at("authority").fail("want the https:// URL of an ACME directory, without a password")
 	}
 	switch root := in.AuthorityRoot; {

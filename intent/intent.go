@@ -197,9 +197,6 @@ const (
 // RunsOnce reports whether the app is no job, but its copies are never restarted.
 func (a App) RunsOnce() bool { return a.Restart.Never && !a.Once && a.Schedule == "" }
 
-// MayEnd reports whether the app is no job, but a copy that exits with 0 is done.
-func (a App) MayEnd() bool { return a.Restart.On == RestartOnFailure || a.RunsOnce() }
-
 // The values of Update.Strategy and Update.OnFailure.
 const (
 	StrategyRolling   = "rolling"

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestAppDefaultsMatchTheDocumentedValues(t *testing.T) {
@@ -96,25 +98,25 @@ func TestVersionChangesOnlyWithSettingsOfARunningCopy(t *testing.T) {
 }
 
 func TestPlaceholdersAreListedAndExpanded(t *testing.T) {
-	names, err := Placeholders("a ${port.http}${copy.n} $HOME $${host.name} ${host.addr}")
+	names, err := syntax.Placeholders("a ${port.http}${copy.n} $HOME $${host.name} ${host.addr}")
 	if want := []string{"port.http", "copy.n", "host.name", "host.addr"}; err != nil || !reflect.DeepEqual(names, want) {
 		t.Errorf("got %q, %v", names, err)
 	}
 	for _, bad := range []string{"${", "${}", "${port}", "${port.}", "${port.A}", "${ copy.n }", "${copy.n", "${PORT.http}", "x${a${copy.n}}"} {
-		if _, err := Placeholders(bad); err == nil {
+		if _, err := syntax.Placeholders(bad); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}
 	// A substituted value is not expanded again.
-	got, err := Expand("[${host.name}]", func(string) (string, error) { return "${copy.n}", nil })
+	got, err := syntax.Expand("[${host.name}]", func(string) (string, error) { return "${copy.n}", nil })
 	if err != nil || got != "[${copy.n}]" {
 		t.Errorf("got %q, %v", got, err)
 	}
 	none := errors.New("no such port")
-	if _, err := Expand("${port.x}", func(string) (string, error) { return "", none }); !errors.Is(err, none) {
+	if _, err := syntax.Expand("${port.x}", func(string) (string, error) { return "", none }); !errors.Is(err, none) {
 		t.Errorf("got %v", err)
 	}
-	if got := PortEnv("http-admin"); got != "PORT_HTTP_ADMIN" {
+	if got := syntax.PortEnv("http-admin"); got != "PORT_HTTP_ADMIN" {
 		t.Error(got)
 	}
 }
@@ -237,9 +239,9 @@ func FuzzPlaceholders(f *testing.F) {
 	f.Add("${${}")
 	f.Add("${app.db.pg} ${app.db.pg.host}")
 	f.Fuzz(func(t *testing.T, s string) {
-		if names, err := Placeholders(s); err == nil {
+		if names, err := syntax.Placeholders(s); err == nil {
 			for _, n := range names {
-				if CheckPlaceholder(n) != nil {
+				if syntax.CheckPlaceholder(n) != nil {
 					t.Errorf("%q is no placeholder", n)
 				}
 			}

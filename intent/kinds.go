@@ -3,6 +3,8 @@ package intent
 import (
 	"iter"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // declarationKind provides the operations on one kind of declaration (apps, reflexes, …) that the methods of Intents need.
@@ -117,14 +119,14 @@ func (k typedDeclarationKind[T]) problems(in *Intents) (out []Problem) {
 	seen := map[string]bool{}
 	for i, v := range k.all(in) {
 		name, at := k.name(v), k.kind
-		if CheckName(name) != nil {
+		if syntax.CheckName(name) != nil {
 			at = indexPath(k.path, i)
 		} else if k.single == nil {
 			at += "." + name
 		}
 		out = append(out, withPathPrefix(at, k.check(v))...)
 		if seen[name] && name != "" {
-			out = append(out, Problem{indexPath(k.path, i) + ".name", quote(name) + " is declared twice"})
+			out = append(out, Problem{indexPath(k.path, i) + ".name", syntax.Quote(name) + " is declared twice"})
 		}
 		seen[name] = true
 	}

@@ -3,6 +3,8 @@ package intent
 import (
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestValidateLifecycleOfAnImageApp(t *testing.T) {
@@ -56,14 +58,14 @@ func TestRestartOnIsPartOfVersion(t *testing.T) {
 
 func FuzzStopSignal(f *testing.F) {
 	for s, want := range map[string]int{"term": 15, "SIGPWR": 30, "rtmin+3": 37, "37": 37, "SIGRTMAX-1": 63, "SIGRTMAX-31": 0, "19": 0, "0": 0, "": 0, "SIG9": 0} {
-		if _, got := StopSignal(s); got != want {
+		if _, got := syntax.StopSignal(s); got != want {
 			f.Errorf("StopSignal(%q) = %d, want %d", s, got, want)
 		}
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		name, n := StopSignal(s)
-		if again, m := StopSignal(name); again != name || m != n || n < 0 || n > sigRTMax {
+		name, n := syntax.StopSignal(s)
+		if again, m := syntax.StopSignal(name); again != name || m != n || n < 0 || n > syntax.SigRTMax {
 			t.Errorf("%q is %s (%d), and that is %s (%d)", s, name, n, again, m)
 		}
 	})
@@ -73,7 +75,7 @@ func FuzzParseUlimit(f *testing.F) {
 	f.Add("memlock", "-1")
 	f.Add("nofile", "1024:4096")
 	f.Fuzz(func(t *testing.T, name, value string) {
-		if u, err := ParseUlimit(name, value); err == nil && (u.Soft > u.Hard || ulimits[u.Resource] != name) {
+		if u, err := syntax.ParseUlimit(name, value); err == nil && (u.Soft > u.Hard || syntax.Ulimits[u.Resource] != name) {
 			t.Errorf("%s = %q is %+v", name, value, u)
 		}
 	})

@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Live implements the main function of a live program: a program whose declarations depend on the current state of the mesh.
@@ -186,7 +188,7 @@ func (e *programEvaluation) markImageOrPackageForUpload(run Run) {
 }
 
 func (e *programEvaluation) markLocalPathForUpload(source string) {
-	if LocalSource(source) && !slices.Contains(e.out.Sources, source) {
+	if syntax.LocalSource(source) && !slices.Contains(e.out.Sources, source) {
 		e.out.Sources = append(e.out.Sources, source)
 	}
 }

@@ -3,6 +3,8 @@ package intent
 import (
 	"cmp"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The limits of an Output.
@@ -98,7 +100,7 @@ func (o Output) validateMetadata() []Problem {
 	for i, run := range o.Pins {
 		if run.Image != "" {
 			run.checkImageSource(f.at("pins").item(i))
-		} else if f.at("pins").item(i).checkText(run.Artifact, MaxText); run.Artifact == "" {
+		} else if f.at("pins").item(i).checkText(run.Artifact, syntax.MaxText); run.Artifact == "" {
 			f.at("pins").item(i).fail("an image or an artifact is required")
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Mesh collects declarations; see Main.
@@ -91,7 +93,7 @@ func Main(declare func(m *Mesh)) {
 
 func runMain(declare func(m *Mesh), stdout, stderr io.Writer) int {
 	m := new(Mesh)
-	if err := m.setVars(os.Getenv(VarsEnv)); err != nil {
+	if err := m.setVars(os.Getenv(syntax.VarsEnv)); err != nil {
 		fmt.Fprintln(stderr, err)
 		return 2
 	}

@@ -3,6 +3,8 @@ package intent
 import (
 	"reflect"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Mirror keeps a crash-consistent replica of an app's volumes on other hosts, which are called holders. One mirror
@@ -69,12 +71,6 @@ type Keep struct {
 
 // DefaultKeep returns the retention policy of a backup that declares none.
 func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8, Monthly: 12} }
-
-// Covers reports whether k keeps all backups that other keeps: none of its numbers is lower.
-func (k Keep) Covers(other Keep) bool {
-	return k.Last >= other.Last && k.Hourly >= other.Hourly && k.Daily >= other.Daily &&
-		k.Weekly >= other.Weekly && k.Monthly >= other.Monthly && k.Yearly >= other.Yearly
-}
 
 // The bounds of mirrors and backups.
 const (
@@ -171,7 +167,7 @@ func (a App) checkMirrors(f field) {
 			mirrored = name
 			v.Mirror.check(at.at("mirror"))
 		case *v.Mirror != *a.Volumes[mirrored].Mirror:
-			at.at("mirror").fail("it differs from the mirror of volume %s; one mirror covers all volumes of the app, so declare it once", quote(mirrored))
+			at.at("mirror").fail("it differs from the mirror of volume %s; one mirror covers all volumes of the app, so declare it once", syntax.Quote(mirrored))
 		}
 
 		switch {
@@ -182,7 +178,7 @@ func (a App) checkMirrors(f field) {
 			a.checkDump(at.at("backup.dump"), *v.Backup)
 			a.checkProof(at.at("backup.verify"), v.Backup.Verify)
 		case !reflect.DeepEqual(v.Backup, a.Volumes[backedUp].Backup):
-			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(backedUp))
+			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", syntax.Quote(backedUp))
 		}
 
 		switch {
@@ -219,7 +215,7 @@ func (b Backup) check(f field) {
 	if b.To == "" {
 		f.at("to").fail("the name of a backup target is required, as in to = \"offsite\"")
 	} else {
-		f.at("to").failIf(CheckName(b.To))
+		f.at("to").failIf(syntax.CheckName(b.To))
 	}
 	f.at("schedule").failIf(checkSchedule(b.Schedule))
 	b.Keep.checkRetentionCounts(f.at("keep"))
@@ -232,7 +228,7 @@ func (a App) WhyNoDump() string {
 	}
 	for _, name := range sortedKeys(a.Volumes) {
 		if a.Volumes[name].Shared {
-			return "volume " + quote(name) + " is shared, and a restore would empty it under the other copies"
+			return "volume " + syntax.Quote(name) + " is shared, and a restore would empty it under the other copies"
 		}
 	}
 	return ""
@@ -264,7 +260,7 @@ func (a App) checkProof(f field, v *Verify) {
 // checkBackupCommand validates a dump, restore or verify command, which runs beside a copy. purpose names it in messages.
 func (a App) checkBackupCommand(f field, purpose string, argv []string) {
 	for i, word := range argv {
-		if names, _ := Placeholders(word); len(names) > 0 {
+		if names, _ := syntax.Placeholders(word); len(names) > 0 {
 			f.item(i).fail("${%s}: %s has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0], purpose)
 			return
 		}

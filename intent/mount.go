@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Mount is a bind mount of a directory or a file of the host. Its key in App.Mounts is the path at which the copy sees
@@ -75,7 +76,7 @@ func (a App) checkMounts(f field) {
 		_, isFile := a.Files[mountPath]
 		switch {
 		case mountPath != path.Clean(mountPath):
-			f.fail("another mount has the path %s; remove one of them", quote(path.Clean(mountPath)))
+			f.fail("another mount has the path %s; remove one of them", syntax.Quote(path.Clean(mountPath)))
 		case mountPath == "/":
 			f.fail("a mount cannot take the place of /; name a directory, as in /host")
 		case pathtree.Within(mountPath, "/proc"):
@@ -92,14 +93,14 @@ func (a App) checkMounts(f field) {
 // checkMountPath reports whether a path of a mount is well-formed.
 func checkMountPath(f field, p string) bool {
 	before := len(f.collector.problems)
-	switch f.checkText(p, MaxText); {
+	switch f.checkText(p, syntax.MaxText); {
 	case len(f.collector.problems) > before:
 	case strings.ContainsFunc(p, unicode.IsControl):
-		f.fail("%s has a control character; remove it", quote(p))
+		f.fail("%s has a control character; remove it", syntax.Quote(p))
 	case strings.Contains(p, "${"):
-		f.fail("%s: the path of a mount has no placeholders; write it out", quote(p))
+		f.fail("%s: the path of a mount has no placeholders; write it out", syntax.Quote(p))
 	case !path.IsAbs(p):
-		f.fail("%s is not an absolute path, as in /srv/music; a file beside the declaration needs a file block", quote(p))
+		f.fail("%s is not an absolute path, as in /srv/music; a file beside the declaration needs a file block", syntax.Quote(p))
 	}
 	return len(f.collector.problems) == before
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The values of Run.Network.
@@ -148,7 +149,7 @@ func (a App) checkPortsAgainstNetwork(f field) {
 			inRanges += min(max(p.Count, 0), MaxPortCount)
 			for _, other := range names[:i] {
 				if p.PublishedWith(a.Ports[other]) {
-					at.fail("port %s is published at %s already", quote(other), a.Ports[other].PublishedText())
+					at.fail("port %s is published at %s already", syntax.Quote(other), a.Ports[other].PublishedText())
 				}
 			}
 		}
@@ -174,15 +175,15 @@ func checkPublish(f field, p Port) {
 	text, at := string(p.Publish), p.Published()
 	switch pair := dockerPair().FindStringSubmatch(text); {
 	case pair != nil:
-		f.fail("%s names two ports; write publish = %q for the hosts, and static = %s for the copy", quote(text), pair[1], pair[2])
+		f.fail("%s names two ports; write publish = %q for the hosts, and static = %s for the copy", syntax.Quote(text), pair[1], pair[2])
 	case strings.ContainsAny(text, "[]") || strings.Contains(text, "::"):
-		f.fail("%s has an IPv6 address, and ports are published over IPv4 only; write \"8080\" or \"127.0.0.1:8080\", or use network = %q", quote(text), NetworkHost)
+		f.fail("%s has an IPv6 address, and ports are published over IPv4 only; write \"8080\" or \"127.0.0.1:8080\", or use network = %q", syntax.Quote(text), NetworkHost)
 	case dockerRange().MatchString(text):
-		f.fail("%s is a range; write its first number, and the number of ports beside it, as in count = 100", quote(text))
+		f.fail("%s is a range; write its first number, and the number of ports beside it, as in count = 100", syntax.Quote(text))
 	case strings.Contains(text, "/"):
-		f.fail("%s names a protocol; write the number alone, and protocol = %q beside it", quote(text), ProtocolUDP)
+		f.fail("%s names a protocol; write the number alone, and protocol = %q beside it", syntax.Quote(text), ProtocolUDP)
 	case !at.IsValid() || at.Port() == 0:
-		f.fail("%s is not a port from 1 to 65535, as in \"8080\", or an IPv4 address with a port, as in \"127.0.0.1:8080\"", quote(text))
+		f.fail("%s is not a port from 1 to 65535, as in \"8080\", or an IPv4 address with a port, as in \"127.0.0.1:8080\"", syntax.Quote(text))
 	case at.Addr().IsMulticast() || at.Addr() == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		f.fail("%s is no address of a host; multicast and broadcast need network = %q", at.Addr(), NetworkHost)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Limits of the networks and names of an app.
@@ -30,9 +31,9 @@ func Internal(networks map[string]Network) bool {
 func (f field) checkNetworkName(name string) {
 	switch {
 	case len(name) > maxNetworkName:
-		f.fail("the name %s has %d characters; at most %d are allowed", quote(name), len(name), maxNetworkName)
+		f.fail("the name %s has %d characters; at most %d are allowed", syntax.Quote(name), len(name), maxNetworkName)
 	case !networkNameForm().MatchString(name):
-		f.fail("%s is not a name; use letters, digits, '-', '_' and '.'", quote(name))
+		f.fail("%s is not a name; use letters, digits, '-', '_' and '.'", syntax.Quote(name))
 	}
 }
 
@@ -41,7 +42,7 @@ func (f field) requireOwnNetwork(r Run, setting string) {
 	switch other := r.NetworkApp(); {
 	case r.OwnNetwork():
 	case other != "":
-		f.fail("the copies use the network of app %s; declare %s there", quote(other), setting)
+		f.fail("the copies use the network of app %s; declare %s there", syntax.Quote(other), setting)
 	default:
 		f.fail("%s is for an image with network = %q; add that to run, or remove this", setting, NetworkOwn)
 	}
@@ -87,7 +88,7 @@ func (r Run) checkExtraHosts(f field) {
 	for _, name := range sortedKeys(r.ExtraHosts) {
 		f.key(name).checkNetworkName(name)
 		if to := r.ExtraHosts[name]; to != HostGateway && !parseAddrWithoutZone(to).IsValid() {
-			f.key(name).fail("%s is not an IP address; write one as in \"10.0.0.5\", or %q for the copy's host", quote(to), HostGateway)
+			f.key(name).fail("%s is not an IP address; write one as in \"10.0.0.5\", or %q for the copy's host", syntax.Quote(to), HostGateway)
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (r Run) checkDNS(f field) {
 	for i, server := range r.DNS {
 		switch addr := parseAddrWithoutZone(server).Unmap(); {
 		case !addr.IsValid() || addr.IsMulticast():
-			f.item(i).fail("%s is not the IP address of a server; write one without a port, as in \"10.0.0.53\"", quote(server))
+			f.item(i).fail("%s is not the IP address of a server; write one without a port, as in \"10.0.0.53\"", syntax.Quote(server))
 		case addr == netip.AddrFrom4([4]byte{127, 0, 0, 11}):
 			f.item(i).fail("%s is the copy's own resolver, which asks these servers; remove it", addr)
 		}

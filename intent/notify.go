@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Notify makes the mesh call a webhook when a critical trouble begins or ends.
@@ -92,21 +94,6 @@ func (n Notify) parseURL(text string) (*url.URL, error) {
 	return u, err
 }
 
-// FormatFor returns the declared message format. If none is declared, it picks one by the URL's host name, such as
-// NotifySlack for hooks.slack.com.
-func (n Notify) FormatFor(u *url.URL) NotifyFormat {
-	if n.Format != "" {
-		return n.Format
-	}
-	switch strings.ToLower(u.Hostname()) {
-	case "hooks.slack.com", "hooks.slack-gov.com", "chat.googleapis.com":
-		return NotifySlack
-	case "discord.com", "discordapp.com":
-		return NotifyDiscord
-	}
-	return NotifyText
-}
-
 func (n Notify) withDefaults() Notify {
 	setDefault(&n.After, defaultNotifyAfter)
 	clearDefault(&n.Level, NotifyCritical) // the default stays empty, because a mesh at an earlier level stores no Level
@@ -125,7 +112,7 @@ func (n Notify) Validate() error { return asError(n.problems()) }
 func (n Notify) problems() []Problem {
 	var collector problemCollector
 	f := collector.rootFieldPath()
-	f.at("name").failIf(CheckName(n.Name))
+	f.at("name").failIf(syntax.CheckName(n.Name))
 
 	switch u, _ := url.Parse(n.URL); {
 	case n.URL == "" && n.URLSecret == "":
@@ -134,8 +121,8 @@ func (n Notify) problems() []Problem {
 		f.at("url_secret").fail("url is set too; keep one")
 	case n.URLSecret != "":
 		f.at("url_secret").checkSecretName(n.URLSecret)
-	case len(n.URL) > MaxText:
-		f.at("url").fail("want at most %d bytes", MaxText)
+	case len(n.URL) > syntax.MaxText:
+		f.at("url").fail("want at most %d bytes", syntax.MaxText)
 	case u != nil && u.User != nil:
 		f.at("url").fail("every operator could read its password; store the address with ganglion secret set NAME, and write url_secret = \"NAME\"")
 	default:
@@ -144,7 +131,7 @@ func (n Notify) problems() []Problem {
 	}
 
 	if !slices.Contains([]NotifyFormat{"", NotifyText, NotifySlack, NotifyDiscord, NotifyJSON}, n.Format) {
-		f.at("format").fail("%s is not a format; want text, slack, discord or json", quote(string(n.Format)))
+		f.at("format").fail("%s is not a format; want text, slack, discord or json", syntax.Quote(string(n.Format)))
 	}
 	if n.After != 0 && (n.After < minNotifyAfter || n.After > maxNotifyAfter) {
 		f.at("after").fail("want %v to %v", minNotifyAfter, maxNotifyAfter)

@@ -4,14 +4,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MaxPeers limits the copies of an app with Port.Peers, because each such copy uses up a service address.
 const MaxPeers = 100
-
-// CopySelf stands in place of a copy number in a reference, as in ${app.db.self.pg}. Each copy then gets its own address.
-const CopySelf = "self"
 
 // CopyRef refers to one copy of an app. A copy has an address of its own only for ports that set Port.Peers.
 type CopyRef struct{ app, copy string }
@@ -20,39 +18,18 @@ type CopyRef struct{ app, copy string }
 func (r AppRef) Copy(n int) CopyRef { return CopyRef{r.Name(), strconv.Itoa(n)} }
 
 // Self returns the reference by which each copy of the app learns its own address.
-func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), CopySelf} }
+func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), syntax.CopySelf} }
 
 // Addr returns the placeholder for the copy's address of a port, as HOST:PORT.
-func (r CopyRef) Addr(port string) string { return Reference{r.app, r.copy + "." + port}.String() }
+func (r CopyRef) Addr(port string) string {
+	return syntax.Reference{r.app, r.copy + "." + port}.String()
+}
 
 // Host returns the placeholder for the IP address of the copy's port, without the port number.
-func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
+func (r CopyRef) Host(port string) string { return r.Addr(port + "." + syntax.PartHost) }
 
 // Port returns the placeholder for the number of the copy's port, without the IP address.
-func (r CopyRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
-
-// Split splits r.Port into a copy number and a port name. number is CopySelf, decimal, or empty for the app's service
-// address.
-func (r Reference) Split() (number, port string) {
-	if number, port, ok := strings.Cut(r.Port, "."); ok {
-		return number, port
-	}
-	return "", r.Port
-}
-
-// For returns the reference as copy n resolves it: the copy number "self" is replaced by n.
-func (r Reference) For(n int) Reference {
-	if number, port := r.Split(); number == CopySelf {
-		r.Port = strconv.Itoa(n) + "." + port
-	}
-	return r
-}
-
-// isCopyNumber reports whether s can name a copy in a reference: a decimal number or CopySelf.
-func isCopyNumber(s string) bool {
-	n, err := strconv.Atoi(s)
-	return s == CopySelf || err == nil && n >= 0 && strconv.Itoa(n) == s
-}
+func (r CopyRef) Port(port string) string { return r.Addr(port + "." + syntax.PartPort) }
 
 // HasPeers reports whether a port of the app sets Port.Peers, so that each copy has an address of its own.
 func (a App) HasPeers() bool {
@@ -79,18 +56,9 @@ func (a App) DumpPort() string {
 	return ""
 }
 
-// Quorum returns how many ready copies a clustered app (one with Port.Peers) needs in order to work, which is
-// update.min_ready. It returns 0 for any other app.
-func (a App) Quorum() int {
-	if !a.HasPeers() || a.Copies() == 0 {
-		return 0
-	}
-	return a.Update.MinReady
-}
-
 // Provides reports whether the app has the port that ref names. If ref names one copy, that copy must also exist and have
 // its own address.
-func (a App) Provides(ref Reference) bool {
+func (a App) Provides(ref syntax.Reference) bool {
 	number, port := ref.Split()
 	p, ok := a.Ports[port]
 	n, _ := strconv.Atoi(number)
@@ -137,8 +105,8 @@ func (a App) checkPeerAndForwardPorts(f field) {
 			peers.fail("the copies of an app with %s have no fixed numbers; use count", a.Kind())
 		case a.Copies() > MaxPeers:
 			peers.fail("%d copies; at most %d can have an address each", a.Copies(), MaxPeers)
-		case name == PartHost || name == PartPort:
-			peers.fail("a reference to a copy cannot name a port %s; choose another name", quote(name))
+		case name == syntax.PartHost || name == syntax.PartPort:
+			peers.fail("a reference to a copy cannot name a port %s; choose another name", syntax.Quote(name))
 		case a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst:
 			peers.fail("a copy that starts beside the old one would have no address; remove update.strategy and update.order")
 		}
@@ -151,13 +119,13 @@ func (a App) checkForwardingPort(f field, name string) {
 	case len(listens) == 0:
 		f.at("of").fail("the app declares no port to listen on; add one, and name it here")
 	case !known:
-		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), allowedValuesHint(p.Of, sortedKeys(listens)))
+		f.at("of").fail("%s is not a port that the app listens on: %s", syntax.Quote(p.Of), syntax.AllowedValuesHint(p.Of, sortedKeys(listens)))
 	case p.Static != 0:
-		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", quote(p.Of), p.Static)
+		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", syntax.Quote(p.Of), p.Static)
 	case p.Peers || p.Scrape != "":
-		f.at("of").fail("peers and scrape belong to port %s", quote(p.Of))
+		f.at("of").fail("peers and scrape belong to port %s", syntax.Quote(p.Of))
 	case p.TCP() && !base.TCP() || p.UDP() && !base.UDP():
-		f.at("protocol").fail("port %s has another protocol; write the same in both", quote(p.Of))
+		f.at("protocol").fail("port %s has another protocol; write the same in both", syntax.Quote(p.Of))
 	case !slices.Contains(a.SelectedPorts(), name):
 		f.at("of").fail("no check chooses the copies behind the port; add selects = %q to a check", name)
 	}
@@ -172,24 +140,24 @@ func (c Check) checkSelectedPort(f field, a App) {
 	case a.Once || a.Schedule != "":
 		f.at("selects").fail("a job has no copies to choose from; remove selects")
 	case !known:
-		f.at("selects").fail("%s is not a port of the app; add port %s { of = \"PORT\" }", quote(c.Selects), quote(c.Selects))
+		f.at("selects").fail("%s is not a port of the app; add port %s { of = \"PORT\" }", syntax.Quote(c.Selects), syntax.Quote(c.Selects))
 	case p.Peers || p.Scrape != "":
-		f.at("selects").fail("port %s has peers or scrape, which reach every copy; add a port with of = %s, and select that", quote(c.Selects), quote(c.Selects))
+		f.at("selects").fail("port %s has peers or scrape, which reach every copy; add a port with of = %s, and select that", syntax.Quote(c.Selects), syntax.Quote(c.Selects))
 	case slices.Contains(all[slices.Index(all, c.Selects)+1:], c.Selects):
-		f.at("selects").fail("two checks select port %s; keep one", quote(c.Selects))
+		f.at("selects").fail("two checks select port %s; keep one", syntax.Quote(c.Selects))
 	case c.Grace != 0 || c.Live != nil && *c.Live:
 		f.at("selects").fail("a check that selects does not judge health; remove grace and live")
 	}
 }
 
 // checkCopyReference validates a reference to one of a's ports or copies. user is the name of the app that has the reference.
-func (a App) checkCopyReference(f field, ref Reference, user string) {
+func (a App) checkCopyReference(f field, ref syntax.Reference, user string) {
 	switch number, port := ref.Split(); {
-	case number == CopySelf && user != a.Name:
+	case number == syntax.CopySelf && user != a.Name:
 		f.fail("%v: only %s itself can use self; write the number of a copy", ref, a.Name)
 	case a.Provides(ref):
 	case a.Ports[port].Of != "":
-		f.fail("%v: a check chooses the copy behind that port; write %v", ref, Reference{ref.App, port})
+		f.fail("%v: a check chooses the copy behind that port; write %v", ref, syntax.Reference{ref.App, port})
 	case !a.Ports[port].Peers:
 		f.fail("%v: the copies have no address for that port; add peers = true to it", ref)
 	default:

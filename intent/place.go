@@ -2,34 +2,12 @@ package intent
 
 import (
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MaxPlaceHosts is how many hosts Place.Hosts may name.
 const MaxPlaceHosts = 256
-
-// NamedHosts returns the only hosts on which copies may run. Empty: any host.
-func (p Place) NamedHosts() []string {
-	if p.Host != "" {
-		return []string{p.Host}
-	}
-	return p.Hosts
-}
-
-// HostRule returns Host or Hosts in short form for a message, or "" if neither is set.
-func (p Place) HostRule() string {
-	const maxShown = 4
-	switch {
-	case p.Host != "":
-		return "place.host = " + p.Host
-	case len(p.Hosts) > maxShown:
-		return "place.hosts = " + strings.Join(p.Hosts[:maxShown], ", ") + " and " + strconv.Itoa(len(p.Hosts)-maxShown) + " more"
-	case len(p.Hosts) > 0:
-		return "place.hosts = " + strings.Join(p.Hosts, ", ")
-	}
-	return ""
-}
 
 // checkHostAndAppNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
 func (p Place) checkHostAndAppNames(f field, app string) {
@@ -39,16 +17,16 @@ func (p Place) checkHostAndAppNames(f field, app string) {
 			return
 		}
 		for i, name := range list {
-			if err := CheckName(name); err != nil {
+			if err := syntax.CheckName(name); err != nil {
 				f.item(i).fail("%v", err)
 			} else if slices.Contains(list[:i], name) {
-				f.item(i).fail("%s is named twice", quote(name))
+				f.item(i).fail("%s is named twice", syntax.Quote(name))
 			}
 		}
 	}
 
 	if p.Host != "" {
-		f.at("host").failIf(CheckName(p.Host))
+		f.at("host").failIf(syntax.CheckName(p.Host))
 		if len(p.Hosts) > 0 {
 			f.at("hosts").fail("host is set too; write only one of the two")
 		}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Port is a named port of a copy.
@@ -103,15 +105,6 @@ func unpublishConflicts(ports map[string]Port) {
 	}
 }
 
-// StopDelay returns the wait between taking a ready copy out of load balancing and sending it Stop.Signal. The default is 1s
-// for an app with ports.
-func (a App) StopDelay() Duration {
-	if a.Stop.Delay == 0 && len(a.Ports) > 0 {
-		return Second
-	}
-	return a.Stop.Delay
-}
-
 // maxPorts returns how many ports an app may declare.
 func (r Run) maxPorts() int {
 	if r.OwnNetwork() {
@@ -128,7 +121,7 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 
 	names := sortedKeys(ports)
 	for i, name := range names {
-		if err := CheckName(name); err != nil {
+		if err := syntax.CheckName(name); err != nil {
 			f.key(name).fail("%v", err)
 			continue
 		}
@@ -143,11 +136,11 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 		for _, other := range names[:i] {
 			switch o := ports[other]; {
 			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork() && !p.SharesProtocol(o):
-				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, quote(other), ProtocolBoth)
+				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, syntax.Quote(other), ProtocolBoth)
 			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // allowed with NetworkOwn, where two host ports may map to one container port
-				at.at("static").fail("%d is the port %s already", p.Static, quote(other))
+				at.at("static").fail("%d is the port %s already", p.Static, syntax.Quote(other))
 			case p.Service > 0 && p.Service == o.Service && p.SharesProtocol(o):
-				at.at("service").fail("%d is the service number of port %s already", p.Service, quote(other))
+				at.at("service").fail("%d is the service number of port %s already", p.Service, syntax.Quote(other))
 			default:
 				continue
 			}
@@ -162,9 +155,9 @@ func checkScrape(f field, p Port) {
 	case !p.TCP():
 		f.fail("the port is UDP, and Prometheus needs TCP")
 	case !strings.HasPrefix(p.Scrape, "/") || strings.ContainsAny(p.Scrape, "?#%") || strings.ContainsFunc(p.Scrape, isInvalidPathRune):
-		f.fail("%s is not a path such as \"/metrics\"; it begins with / and has no space, ?, # or %%", quote(p.Scrape))
+		f.fail("%s is not a path such as \"/metrics\"; it begins with / and has no space, ?, # or %%", syntax.Quote(p.Scrape))
 	default:
-		f.checkText(p.Scrape, MaxText)
+		f.checkText(p.Scrape, syntax.MaxText)
 	}
 }
 

@@ -1,21 +1,11 @@
 package intent
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-)
 
-// AppPlaceholder is the prefix of a reference to an app: ${app.NAME.PORT} is the service address of that app's port as
-// HOST:PORT. ${app.NAME.PORT.host} and ${app.NAME.PORT.port} are its two parts. ${app.NAME.0.PORT} is the address of
-// copy 0; see Port.Peers.
-const AppPlaceholder = "app."
-
-// The parts of a service address that a reference can select.
-const (
-	PartHost = "host"
-	PartPort = "port"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // AppRef names an app in the declarations of other apps. Mesh.App returns one. For an app
@@ -26,64 +16,27 @@ type AppRef string
 func (r AppRef) Name() string { return string(r) }
 
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
-func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
+func (r AppRef) Addr(port string) string { return syntax.Reference{r.Name(), port}.String() }
 
 // Host returns the placeholder for only the HOST part of Addr, such as ${app.db.pg.host}.
-func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
+func (r AppRef) Host(port string) string { return r.Addr(port + "." + syntax.PartHost) }
 
 // Port returns the placeholder for only the PORT part of Addr, such as ${app.db.pg.port}.
-func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
-
-// Reference names a port of an app.
-type Reference struct {
-	App  string `json:"app"`
-	Port string `json:"port"` // name of the port, or "0.pg" for port pg of copy 0; see Split
-}
-
-// String returns the placeholder: ${app.db.pg}.
-func (r Reference) String() string { return "${" + AppPlaceholder + r.App + "." + r.Port + "}" }
-
-// Compare orders references by app, then by port.
-func (r Reference) Compare(o Reference) int {
-	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port))
-}
-
-// ParseReference reads the name of a placeholder, such as "app.db.pg.host". part is PartHost,
-// PartPort or empty. ok is false for any other placeholder.
-func ParseReference(name string) (ref Reference, part string, ok bool) {
-	rest, ok := strings.CutPrefix(name, AppPlaceholder)
-	if !ok {
-		return Reference{}, "", false
-	}
-
-	app, rest, _ := strings.Cut(rest, ".")
-	port, part, hasPart := strings.Cut(rest, ".")
-	copyPrefix := ""
-	// In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
-	if hasPart && isCopyNumber(port) && part != PartHost && part != PartPort {
-		copyPrefix = port + "."
-		port, part, hasPart = strings.Cut(part, ".")
-	}
-
-	if CheckName(app) != nil || CheckName(port) != nil || hasPart && part != PartHost && part != PartPort {
-		return Reference{}, "", false
-	}
-	return Reference{app, copyPrefix + port}, part, true
-}
+func (r AppRef) Port(port string) string { return r.Addr(port + "." + syntax.PartPort) }
 
 // References returns the ${app.…} references in the app's command, environment, files and checks, sorted and without
 // duplicates.
-func (a App) References() []Reference {
-	var refs []Reference
-	a.eachReference(func(_ field, ref Reference) { refs = append(refs, ref) }, field{})
-	slices.SortFunc(refs, Reference.Compare)
+func (a App) References() []syntax.Reference {
+	var refs []syntax.Reference
+	a.eachReference(func(_ field, ref syntax.Reference) { refs = append(refs, ref) }, field{})
+	slices.SortFunc(refs, syntax.Reference.Compare)
 	return slices.Compact(refs)
 }
 
 // eachReference passes each ${app.…} reference in the app to the callback, along with the field that contains it.
-func (a App) eachReference(visit func(field, Reference), appField field) {
-	a.eachPlaceholder(AppPlaceholder, appField, func(at field, name string) {
-		if ref, _, ok := ParseReference(name); ok {
+func (a App) eachReference(visit func(field, syntax.Reference), appField field) {
+	a.eachPlaceholder(syntax.AppPlaceholder, appField, func(at field, name string) {
+		if ref, _, ok := syntax.ParseReference(name); ok {
 			visit(at, ref)
 		}
 	})
@@ -97,7 +50,7 @@ func (a App) eachPlaceholder(prefix string, appField field, visit func(at field,
 		if !strings.Contains(s, opening) {
 			return
 		}
-		names, _ := Placeholders(s) // Validate reports the error
+		names, _ := syntax.Placeholders(s) // Validate reports the error
 		for _, name := range names {
 			if strings.HasPrefix(name, prefix) {
 				visit(at(), name)
@@ -158,7 +111,7 @@ const maxHints = 10
 
 func (d *dependencyChecker) problems(a App) []Problem {
 	var s problemCollector
-	a.eachReference(func(f field, ref Reference) {
+	a.eachReference(func(f field, ref syntax.Reference) {
 		other, known := d.declared[ref.App]
 		_, port := ref.Split()
 		_, hasPort := other.Ports[port]
@@ -172,7 +125,7 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		case len(other.Ports) == 0:
 			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, port)
 		default:
-			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), allowedValuesHint(port, sortedKeys(other.Ports)))
+			f.fail("%v: app %s has no port %s: %s", ref, ref.App, syntax.Quote(port), syntax.AllowedValuesHint(port, sortedKeys(other.Ports)))
 		}
 	}, s.rootFieldPath())
 
@@ -196,11 +149,11 @@ func (d *dependencyChecker) problems(a App) []Problem {
 
 func (d *dependencyChecker) undeclaredMessage(name string) string {
 	if d.hintSearches++; d.hintSearches <= maxHints {
-		if near := Nearest(name, sortedKeys(d.declared)); near != "" {
-			return fmt.Sprintf("app %s is not declared; did you mean %q?", quote(name), near)
+		if near := syntax.Nearest(name, sortedKeys(d.declared)); near != "" {
+			return fmt.Sprintf("app %s is not declared; did you mean %q?", syntax.Quote(name), near)
 		}
 	}
-	return fmt.Sprintf("app %s is not declared; apply it first, or in the same apply", quote(name))
+	return fmt.Sprintf("app %s is not declared; apply it first, or in the same apply", syntax.Quote(name))
 }
 
 // findCycle extends a chain of After dependencies by depth-first search, and returns the first cycle that it meets, or
@@ -226,15 +179,6 @@ func (d *dependencyChecker) findCycle(chain []string) []string {
 	return nil
 }
 
-// defaultAfterTimeout is how long a copy waits for the apps in After at most.
-const defaultAfterTimeout = Minute
-
-// AfterLimit returns how long a copy waits for the apps in After. The default leaves the copy
-// at least half of Update.Deadline to become ready.
-func (a App) AfterLimit() Duration {
-	return cmp.Or(a.AfterTimeout, min(defaultAfterTimeout, a.WithDefaults().Update.Deadline/2))
-}
-
 func (a App) checkStartDependencies(f field) {
 	after, timeout := f.at("after"), f.at("after_timeout")
 	if len(a.After) > MaxAfter {
@@ -242,7 +186,7 @@ func (a App) checkStartDependencies(f field) {
 		return
 	}
 	for i, name := range a.After {
-		after.item(i).failIf(CheckName(name))
+		after.item(i).failIf(syntax.CheckName(name))
 	}
 
 	timeout.checkDuration(a.AfterTimeout)

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func ExampleAppRef() {
@@ -27,7 +29,7 @@ func TestReferencesToAppsAreFoundInCommandEnvAndChecks(t *testing.T) {
 		a.Run.Env = map[string]string{"A": "x${app.cache.main}${port.http}"}
 		a.Checks = []Check{{Type: CheckHTTP, Path: "/?to=${app.auth.http}"}, {Type: CheckExec, Command: []string{"nc", "${app.queue.amqp}"}}}
 	})
-	want := []Reference{{"auth", "http"}, {"cache", "main"}, {"db", "pg"}, {"queue", "amqp"}}
+	want := []syntax.Reference{{"auth", "http"}, {"cache", "main"}, {"db", "pg"}, {"queue", "amqp"}}
 	if got := a.References(); !reflect.DeepEqual(got, want) || a.Validate() != nil {
 		t.Errorf("got %v, %v", got, a.Validate())
 	}
@@ -84,7 +86,7 @@ func TestServiceSettingsDoNotChangeTheVersion(t *testing.T) {
 	if plain.Version() != served.Version() || served.Ports["pg"].Service != 5432 {
 		t.Errorf("versions %s and %s of %+v", plain.Version(), served.Version(), served)
 	}
-	if d := plain.WithDefaults(); d.Stop.Delay != 0 || d.AfterTimeout != 0 || d.Ports["pg"] != (Port{}) || d.StopDelay() != Second {
+	if d := plain.WithDefaults(); d.Stop.Delay != 0 || d.AfterTimeout != 0 || d.Ports["pg"] != (Port{}) {
 		t.Errorf("defaults: %+v", d)
 	}
 }

@@ -1,11 +1,5 @@
 package intent
 
-// MaxCPU returns the cores that a copy may use; 0: no limit.
-func (r Resources) MaxCPU() float64 { return max(r.CPU, r.CPULimit) }
-
-// MaxMemory returns the memory that a copy may use; 0: no limit.
-func (r Resources) MaxMemory() Bytes { return max(r.Memory, r.MemoryLimit) }
-
 func (r Resources) check(f field) {
 	f.at("cpu").checkCores(r.CPU)
 	f.at("cpu_limit").checkCores(r.CPULimit)

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MaxRoutes limits the routes of an app.
@@ -120,7 +121,7 @@ var (
 )
 
 func isPlainPath(p string) bool {
-	return len(p) <= MaxText && routePathForm().MatchString(p) && path.Clean(p) == p
+	return len(p) <= syntax.MaxText && routePathForm().MatchString(p) && path.Clean(p) == p
 }
 
 // checkDNSName returns an error unless name, which is in lower case, is a valid DNS name.
@@ -131,13 +132,13 @@ func checkDNSName(name string) error {
 	case len(name) > maxDNSName:
 		return fmt.Errorf("the name has %d characters; at most %d are allowed", len(name), maxDNSName)
 	case notAddr == nil:
-		return fmt.Errorf("%s is an IP address; write a DNS name, such as app.example.com", quote(name))
+		return fmt.Errorf("%s is an IP address; write a DNS name, such as app.example.com", syntax.Quote(name))
 	case strings.ContainsAny(name, "/:"):
-		return fmt.Errorf("%s is more than a DNS name; leave out the scheme, the port and the path", quote(name))
+		return fmt.Errorf("%s is more than a DNS name; leave out the scheme, the port and the path", syntax.Quote(name))
 	case strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }):
-		return fmt.Errorf("%s is not ASCII; write the name in the form that begins with xn--", quote(name))
+		return fmt.Errorf("%s is not ASCII; write the name in the form that begins with xn--", syntax.Quote(name))
 	case slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !dnsLabelForm().MatchString(label) }):
-		return fmt.Errorf("%s is not a DNS name such as app.example.com: use a-z, 0-9 and '-' between the dots", quote(name))
+		return fmt.Errorf("%s is not a DNS name such as app.example.com: use a-z, 0-9 and '-' between the dots", syntax.Quote(name))
 	}
 	return nil
 }
@@ -167,10 +168,10 @@ func (a App) checkRoutes(f field) {
 		r.check(routes.item(i), a)
 		for _, o := range a.Routes[:i] {
 			if o.Compare(r) == 0 {
-				routes.item(i).fail("%s is declared twice", quote(r.String()))
+				routes.item(i).fail("%s is declared twice", syntax.Quote(r.String()))
 				break
 			} else if o.Name == r.Name && o.TLS != r.TLS {
-				routes.item(i).at("tls").fail("another route of %s has another tls; a name has one certificate, so write the same in both", quote(r.Name))
+				routes.item(i).at("tls").fail("another route of %s has another tls; a name has one certificate, so write the same in both", syntax.Quote(r.Name))
 				break
 			}
 		}
@@ -180,12 +181,12 @@ func (a App) checkRoutes(f field) {
 func (r Route) check(f field, a App) {
 	f.at("name").failIf(checkDNSName(strings.TrimPrefix(r.Name, "*.")))
 	if r.Wildcard() && strings.Count(r.Name, ".") < 2 {
-		f.at("name").fail("clients accept no wildcard for %s; write one such as *.apps.example.com", quote(r.Name))
+		f.at("name").fail("clients accept no wildcard for %s; write one such as *.apps.example.com", syntax.Quote(r.Name))
 	}
 	if !isPlainPath(r.Path) {
-		f.at("path").fail("%s is not a plain path such as /api; a path covers all below it, and has no pattern, query or escape", quote(r.Path))
+		f.at("path").fail("%s is not a plain path such as /api; a path covers all below it, and has no pattern, query or escape", syntax.Quote(r.Path))
 	}
-	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || CheckName(r.TLS) != nil {
+	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || syntax.CheckName(r.TLS) != nil {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
 
@@ -207,9 +208,9 @@ func (r Route) check(f field, a App) {
 	case r.Port == "":
 		port.fail("the app has %d ports; name the one that gets the requests: %s", len(a.Ports), strings.Join(sortedKeys(a.Ports), ", "))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(r.Port), allowedValuesHint(r.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", syntax.Quote(r.Port), syntax.AllowedValuesHint(r.Port, sortedKeys(a.Ports)))
 	case !p.TCP():
-		port.fail("port %s is UDP, and a route needs TCP", quote(r.Port))
+		port.fail("port %s is UDP, and a route needs TCP", syntax.Quote(r.Port))
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Clients lists IP addresses and networks, separated by spaces: "10.0.0.0/24 fd00::/8". HCL writes
@@ -34,7 +36,7 @@ func (c Clients) checkAllowedAddresses(f field) {
 func (f field) checkNetworks(list []string) {
 	for i, s := range list {
 		if _, ok := parseNetwork(s); !ok {
-			f.item(i).fail("%s is not an IP address or a network, such as 10.0.0.0/24", quote(s))
+			f.item(i).fail("%s is not an IP address or a network, such as 10.0.0.0/24", syntax.Quote(s))
 		}
 	}
 }

@@ -3,6 +3,8 @@ package intent
 import (
 	"maps"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Secret gives the copies of an app a secret of the mesh, as a file in CREDENTIALS_DIRECTORY.
@@ -28,28 +30,11 @@ const (
 // MaxSecrets is how many secrets an app may use.
 const MaxSecrets = 128
 
-// SecretPlaceholder is the prefix of ${secret.NAME}, the placeholder for the path of a secret's file.
-const SecretPlaceholder = "secret."
-
-// SecretsDirEnv is the variable that holds the directory of a copy's secrets.
-const SecretsDirEnv = "CREDENTIALS_DIRECTORY"
-
 // SecretPath returns the placeholder for the path of a secret's file.
-func SecretPath(name string) string { return "${" + SecretPlaceholder + name + "}" }
+func SecretPath(name string) string { return "${" + syntax.SecretPlaceholder + name + "}" }
 
 // SecretValue returns the placeholder for the value of a secret.
-func SecretValue(name string) string { return SecretPath(name + "." + PartValue) }
-
-// PartValue is the last part of the placeholder ${secret.NAME.value}.
-const PartValue = "value"
-
-// ParseSecretValue returns the secret of a placeholder such as "secret.db-password.value". ok is
-// false for any other placeholder.
-func ParseSecretValue(placeholder string) (name string, ok bool) {
-	rest, secret := strings.CutPrefix(placeholder, SecretPlaceholder)
-	name, value := strings.CutSuffix(rest, "."+PartValue)
-	return name, secret && value && CheckName(name) == nil
-}
+func SecretValue(name string) string { return SecretPath(name + "." + syntax.PartValue) }
 
 // mapSecrets clones the map and lets the callback modify each secret in the clone.
 func mapSecrets(secrets map[string]Secret, modify func(*Secret)) map[string]Secret {
@@ -77,17 +62,17 @@ func (a App) checkSecrets(f field) {
 		secrets.fail("%d secrets; at most %d are allowed", len(a.Secrets), MaxSecrets)
 		return
 	}
-	if _, set := a.Run.Env[SecretsDirEnv]; set && len(a.Secrets) > 0 && a.Run.Image == "" {
-		f.at("run.env").key(SecretsDirEnv).fail("%s is set by the agent for an app with secrets; choose another name", SecretsDirEnv)
+	if _, set := a.Run.Env[syntax.SecretsDirEnv]; set && len(a.Secrets) > 0 && a.Run.Image == "" {
+		f.at("run.env").key(syntax.SecretsDirEnv).fail("%s is set by the agent for an app with secrets; choose another name", syntax.SecretsDirEnv)
 	}
 
-	setBy := map[string]string{SecretsDirEnv: "the agent"} // who sets each environment variable, by its name
+	setBy := map[string]string{syntax.SecretsDirEnv: "the agent"} // who sets each environment variable, by its name
 	for name := range a.Run.Env {
 		setBy[name] = "run.env"
 	}
 	for _, name := range sortedKeys(a.Secrets) {
 		s, at := a.Secrets[name], secrets.key(name)
-		at.failIf(CheckName(name))
+		at.failIf(syntax.CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
 		// Check only the syntax of the name. The mesh checks separately that the app has such a route. Requiring it here would make
 		// the app invalid after a rollback that drops the route.
@@ -95,15 +80,15 @@ func (a App) checkSecrets(f field) {
 			at.at("certificate").failIf(checkDNSName(strings.TrimPrefix(s.Certificate, "*.")))
 		}
 		if env := at.at("env"); s.Env != "" && env.checkEnvName(s.Env, a.Run) && setBy[s.Env] != "" {
-			env.fail("%s is set by %s too; keep one", quote(s.Env), setBy[s.Env])
+			env.fail("%s is set by %s too; keep one", syntax.Quote(s.Env), setBy[s.Env])
 		}
-		setBy[s.Env] = "secret " + FieldKey(name)
+		setBy[s.Env] = "secret " + syntax.FieldKey(name)
 	}
 
-	a.eachPlaceholder(SecretPlaceholder, f, func(at field, placeholder string) {
-		name := strings.TrimSuffix(strings.TrimPrefix(placeholder, SecretPlaceholder), "."+PartValue)
+	a.eachPlaceholder(syntax.SecretPlaceholder, f, func(at field, placeholder string) {
+		name := strings.TrimSuffix(strings.TrimPrefix(placeholder, syntax.SecretPlaceholder), "."+syntax.PartValue)
 		s, declared := a.Secrets[name]
-		_, value := ParseSecretValue(placeholder)
+		_, value := syntax.ParseSecretValue(placeholder)
 		switch {
 		case !declared:
 			at.fail("${%s}: the app declares no such secret; add secret %q {}", placeholder, name)
@@ -121,7 +106,7 @@ func (s Secret) checkOnChange(f field, a App) {
 	switch {
 	case s.OnChange != OnChangeSignal:
 	case s.Env != "":
-		f.fail("a signal cannot change the variable %s of a running process; use restart, or leave env out and read the file", quote(s.Env))
+		f.fail("a signal cannot change the variable %s of a running process; use restart, or leave env out and read the file", syntax.Quote(s.Env))
 	case a.Once || a.Schedule != "":
 		f.fail("a job reads its secrets when a run starts; use restart or none")
 	}

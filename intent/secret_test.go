@@ -3,6 +3,8 @@ package intent
 import (
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestInvalidSecretsAreRefused(t *testing.T) {
@@ -16,10 +18,10 @@ func TestInvalidSecretsAreRefused(t *testing.T) {
 		{func(a *App) { a.Count, a.Once, a.Secrets["db"] = nil, true, Secret{OnChange: OnChangeSignal} }, "secrets.db.on_change", "a job"},
 		{func(a *App) { a.Secrets["db"] = Secret{Env: "A B"} }, "secrets.db.env", "not the name"},
 		{func(a *App) { a.Secrets["db"] = Secret{Env: "PORT_X"} }, "secrets.db.env", "set by the agent"},
-		{func(a *App) { a.Secrets["db"] = Secret{Env: SecretsDirEnv} }, "secrets.db.env", "by the agent too"},
+		{func(a *App) { a.Secrets["db"] = Secret{Env: syntax.SecretsDirEnv} }, "secrets.db.env", "by the agent too"},
 		{func(a *App) { a.Secrets["db"] = Secret{Env: "MODE"} }, "secrets.db.env", "by run.env too"},
 		{func(a *App) { a.Secrets["db"], a.Secrets["x"] = Secret{Env: "PW"}, Secret{Env: "PW"} }, "secrets.x.env", "by secret db too"},
-		{func(a *App) { a.Run.Env[SecretsDirEnv] = "/x" }, "run.env." + SecretsDirEnv, "set by the agent"},
+		{func(a *App) { a.Run.Env[syntax.SecretsDirEnv] = "/x" }, "run.env." + syntax.SecretsDirEnv, "set by the agent"},
 		{func(a *App) { a.Run.Env["F"] = SecretPath("other") }, "run.env.F", `add secret "other" {}`},
 	} {
 		a := web()

@@ -3,6 +3,8 @@ package intent
 import (
 	"path"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Sense is a user-declared source of facts on every host, for reflexes with the scope
@@ -46,7 +48,7 @@ func (s Sense) problems() []Problem {
 }
 
 func (s Sense) checkSenseDeclaration(f field) {
-	f.at("name").failIf(CheckName(s.Name))
+	f.at("name").failIf(syntax.CheckName(s.Name))
 
 	kinds := 0
 	for _, list := range [][]string{s.Command, s.Files, s.Events} {
@@ -80,7 +82,7 @@ func (s Sense) checkEventPatterns(f field) {
 		return
 	}
 	for i, p := range s.Events {
-		f.item(i).checkText(p, MaxText)
+		f.item(i).checkText(p, syntax.MaxText)
 		if p == "" {
 			f.item(i).fail("a pattern is required, as in app.web.*.unhealthy")
 		}
@@ -93,9 +95,9 @@ func (s Sense) checkWatchedPaths(files field) {
 		return
 	}
 	for i, p := range s.Files {
-		files.item(i).checkText(p, MaxText)
+		files.item(i).checkText(p, syntax.MaxText)
 		if !strings.HasPrefix(p, "/") || path.Clean(p) != p {
-			files.item(i).fail("%s is not the plain absolute path of a file on the hosts", quote(p))
+			files.item(i).fail("%s is not the plain absolute path of a file on the hosts", syntax.Quote(p))
 		}
 	}
 }
@@ -110,7 +112,7 @@ func (s Sense) checkCommand(f field) {
 		command.item(i).checkCommandWord(w)
 	}
 	if !strings.HasPrefix(s.Command[0], "/") {
-		command.fail("%s is not the absolute path of a program on the hosts", quote(s.Command[0]))
+		command.fail("%s is not the absolute path of a program on the hosts", syntax.Quote(s.Command[0]))
 	}
 
 	if s.Every != 0 && (s.Every < minSenseEvery || s.Every > maxSenseEvery) {
@@ -120,7 +122,7 @@ func (s Sense) checkCommand(f field) {
 		f.at("timeout").fail("%s is out of bounds; want %s to %s", s.Timeout, minSenseTimeout, maxSenseEvery)
 	}
 	if s.User != "" && !userForm().MatchString(s.User) {
-		f.at("user").fail("%s is not the name or number of a user", quote(s.User))
+		f.at("user").fail("%s is not the name or number of a user", syntax.Quote(s.User))
 	}
 }
 

@@ -3,6 +3,8 @@ package intent
 import (
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestSenseDeclarationsAreValidatedAndNormalized(t *testing.T) {
@@ -39,7 +41,7 @@ func TestSenseDeclarationsAreValidatedAndNormalized(t *testing.T) {
 		"senses[0].name: ":             {Name: "X", Files: []string{"/x"}},
 		"65 paths; at most 64":         {Name: "x", Files: make([]string, 65)},
 		"257 words; at most 256":       {Name: "x", Command: make([]string, 257)},
-		"sense.x.command[1]: ":         {Name: "x", Command: []string{"/x", strings.Repeat("a", MaxText+1)}},
+		"sense.x.command[1]: ":         {Name: "x", Command: []string{"/x", strings.Repeat("a", syntax.MaxText+1)}},
 	} {
 		if err := (Intents{Senses: []Sense{s}}).Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %s", s, err, want)

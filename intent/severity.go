@@ -1,9 +1,6 @@
 package intent
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Severity is the urgency of an alert. A reflex rule raises an alert with the action "emit".
 type Severity string
@@ -19,21 +16,4 @@ const (
 func (s Severity) Compare(other Severity) int {
 	rising := []Severity{SeverityNotice, SeverityWarning, SeverityCritical}
 	return slices.Index(rising, other) - slices.Index(rising, s)
-}
-
-// Severity returns the severity of an emit action, or "". Any word is accepted: the usual words of syslog and
-// Alertmanager map to their levels, and all others to SeverityNotice.
-func (a Action) Severity() Severity {
-	if a.Op != "emit" {
-		return ""
-	}
-	switch strings.ToLower(strings.TrimSpace(a.Args["severity"])) {
-	case "":
-		return ""
-	case "critical", "crit", "alert", "emergency", "emerg", "fatal", "page":
-		return SeverityCritical
-	case "warning", "warn", "error", "err":
-		return SeverityWarning
-	}
-	return SeverityNotice
 }

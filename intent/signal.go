@@ -2,48 +2,13 @@ package intent
 
 import (
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
-
-// The range of real-time signals that programs can use, as the C library numbers them.
-const (
-	sigRTMin = 34
-	sigRTMax = 64
-)
-
-// signalNumbers maps signal names to their numbers in Linux on amd64 and arm64.
-var signalNumbers = map[string]int{
-	"SIGHUP": 1, "SIGINT": 2, "SIGQUIT": 3, "SIGABRT": 6, "SIGKILL": 9, "SIGUSR1": 10, "SIGUSR2": 12, "SIGPIPE": 13, "SIGALRM": 14,
-	"SIGTERM": 15, "SIGCONT": 18, "SIGWINCH": 28, "SIGPWR": 30, "SIGRTMIN": sigRTMin, "SIGRTMAX": sigRTMax,
-}
-
-// StopSignal returns the name and the number of a signal that can stop a copy. s is a number, or a
-// name in any case, with or without SIG. The name is empty for any other s.
-func StopSignal(s string) (name string, number int) {
-	name = "SIG" + strings.TrimPrefix(strings.ToUpper(s), "SIG")
-	number = signalNumbers[name]
-	if n, err := strconv.ParseUint(s, 10, 8); err == nil {
-		number = int(n)
-	} else if n, err := strconv.ParseUint(strings.TrimPrefix(name, "SIGRTMIN+"), 10, 8); err == nil {
-		number = sigRTMin + int(n)
-	} else if n, err := strconv.ParseUint(strings.TrimPrefix(name, "SIGRTMAX-"), 10, 8); err == nil && n <= sigRTMax-sigRTMin {
-		number = sigRTMax - int(n)
-	}
-
-	for name, n := range signalNumbers { // order does not matter
-		if n == number {
-			return name, n
-		}
-	}
-	if number > sigRTMin && number < sigRTMax {
-		return "SIGRTMIN+" + strconv.Itoa(number-sigRTMin), number
-	}
-	return "", 0
-}
 
 func (f field) checkStopSignal(s string) {
-	if name, _ := StopSignal(s); name == "" || s != name && !strings.HasPrefix(s, "SIGRTM") {
-		f.checkOneOf(s, append(slices.Clone(signals), "SIGPWR", "SIGRTMIN+3")...)
+	if name, _ := syntax.StopSignal(s); name == "" || s != name && !strings.HasPrefix(s, "SIGRTM") {
+		f.checkOneOf(s, append(slices.Clone(syntax.Signals()), "SIGPWR", "SIGRTMIN+3")...)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Throttle holds the limits that a throttle action puts on a copy. At least one of CPU
@@ -40,7 +42,7 @@ func (a Action) Throttle() (t Throttle, err error) {
 			return t, err
 		}
 		if t.Memory < minThrottleMemory {
-			return t, fmt.Errorf("memory = %s is too little; want at least %s", quote(s), minThrottleMemory)
+			return t, fmt.Errorf("memory = %s is too little; want at least %s", syntax.Quote(s), minThrottleMemory)
 		}
 	}
 
@@ -49,7 +51,7 @@ func (a Action) Throttle() (t Throttle, err error) {
 			return t, err
 		}
 		if t.For < Second || t.For > MaxSpan {
-			return t, fmt.Errorf("for = %s is out of bounds; want 1s to %s", quote(s), MaxSpan)
+			return t, fmt.Errorf("for = %s is out of bounds; want 1s to %s", syntax.Quote(s), MaxSpan)
 		}
 	}
 
@@ -67,7 +69,7 @@ func parseCores(s string) (float64, error) {
 		v /= 100
 	}
 	if err != nil || !(v >= minThrottleCPU && v <= 4096) { // also refuses NaN
-		return 0, fmt.Errorf("cpu = %s is not a share of a core such as 50%%, or cores such as 0.5", quote(s))
+		return 0, fmt.Errorf("cpu = %s is not a share of a core such as 50%%, or cores such as 0.5", syntax.Quote(s))
 	}
 	return v, nil
 }
@@ -76,7 +78,7 @@ func parseCores(s string) (float64, error) {
 func (a Action) checkArgNames(names ...string) error {
 	for _, k := range sortedKeys(a.Args) {
 		if !slices.Contains(names, k) {
-			return fmt.Errorf("%s takes no %s: %s", a.Op, quote(k), allowedValuesHint(k, names))
+			return fmt.Errorf("%s takes no %s: %s", a.Op, syntax.Quote(k), syntax.AllowedValuesHint(k, names))
 		}
 	}
 	return nil

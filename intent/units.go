@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Duration is a span of time that reads and prints as "1m30s".
@@ -41,11 +42,11 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 // weeks, spaces and the units of systemd: "1d", "1h 30min".
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
-	if err != nil && len(text) <= MaxName {
+	if err != nil && len(text) <= syntax.MaxName {
 		v, err = time.ParseDuration(durationPart().ReplaceAllStringFunc(strings.TrimSpace(string(text)), toGoDurationUnit))
 	}
 	if err != nil {
-		return fmt.Errorf("%s is not a duration such as 500ms, 5s, 2m or 1d", quote(string(text)))
+		return fmt.Errorf("%s is not a duration such as 500ms, 5s, 2m or 1d", syntax.Quote(string(text)))
 	}
 	*d = Duration(v)
 	return nil
@@ -133,7 +134,7 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil || !(v >= 0 && v*float64(unit) < 1<<62) { // also refuses NaN
-		return fmt.Errorf("%s is not a size such as 512KiB, 256MiB or 2GB", quote(string(text)))
+		return fmt.Errorf("%s is not a size such as 512KiB, 256MiB or 2GB", syntax.Quote(string(text)))
 	}
 	*b = Bytes(v * float64(unit))
 	return nil

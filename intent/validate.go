@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Problem is one error or warning about a declaration. Path names the field: "app.web.run.command[1]", or
@@ -84,7 +86,7 @@ func (in Intents) problems() []locatedProblem {
 			out = append(out, locatedProblem{p, i, -1})
 		}
 		if a.Name != "" && seen[a.Name] {
-			out = append(out, locatedProblem{Problem{indexPath("apps", i) + ".name", quote(a.Name) + " is declared twice"}, i, -1})
+			out = append(out, locatedProblem{Problem{indexPath("apps", i) + ".name", syntax.Quote(a.Name) + " is declared twice"}, i, -1})
 		}
 		seen[a.Name] = true
 	}
@@ -95,7 +97,7 @@ func (in Intents) problems() []locatedProblem {
 			out = append(out, locatedProblem{p, -1, i})
 		}
 		if r.Name != "" && seen[r.Name] {
-			out = append(out, locatedProblem{Problem{indexPath("reflexes", i) + ".name", quote(r.Name) + " is declared twice"}, -1, i})
+			out = append(out, locatedProblem{Problem{indexPath("reflexes", i) + ".name", syntax.Quote(r.Name) + " is declared twice"}, -1, i})
 		}
 		seen[r.Name] = true
 	}
@@ -141,14 +143,14 @@ func jsonSize(v any) int {
 
 // appPath returns the path of an app: by its name if that is valid, else by index.
 func appPath(i int, a App) string {
-	if CheckName(a.Name) != nil {
+	if syntax.CheckName(a.Name) != nil {
 		return indexPath("apps", i)
 	}
 	return "app." + a.Name
 }
 
 func reflexPath(i int, r Reflex) string {
-	if CheckName(r.Name) != nil {
+	if syntax.CheckName(r.Name) != nil {
 		return indexPath("reflexes", i)
 	}
 	return "reflex." + r.Name
@@ -186,11 +188,7 @@ func (f field) at(name string) field {
 }
 
 // key returns the field for one entry of the map field f. name is the entry's key, and may be any user input.
-func (f field) key(name string) field { return f.at(FieldKey(name)) }
-
-// FieldKey formats a map key, such as the name of a variable or a port, for the path of a Problem. It escapes special
-// characters and shortens long keys, so that the path fits on one line.
-func FieldKey(name string) string { return strings.Trim(quote(name), `"`) }
+func (f field) key(name string) field { return f.at(syntax.FieldKey(name)) }
 
 // item returns the field for element i of the list f.
 func (f field) item(i int) field { return field{f.collector, indexPath(f.path, i)} }

@@ -2,22 +2,15 @@ package intent
 
 import (
 	"path"
-	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
-
-// signals lists the signals that a reflex can send. StopSignal accepts more for stopping a copy.
-var signals = []string{
-	"SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGABRT", "SIGWINCH", "SIGCONT", "SIGKILL",
-}
-
-// Signals returns the names of the signals that a declaration may ask for.
-func Signals() []string { return slices.Clone(signals) }
 
 // check validates the app with its defaults filled in, as it will be stored. It first checks that count, per_host,
 // singleton, schedule and once do not conflict, because the defaults add a count.
 func (a App) check(f field) {
-	f.at("name").failIf(CheckName(a.Name))
+	f.at("name").failIf(syntax.CheckName(a.Name))
 	a.checkScalingMode(f)
 	a = a.WithDefaults()
 
@@ -97,17 +90,17 @@ func (r Run) check(f field, ports map[string]Port) {
 
 	// Without an image, User names an account on the host, and a relative Dir is inside the package.
 	if r.User != "" && !userForm().MatchString(r.User) {
-		f.at("user").fail("%s is not the name or number of a user", quote(r.User))
+		f.at("user").fail("%s is not the name or number of a user", syntax.Quote(r.User))
 	}
 
 	dir := f.at("dir")
-	dir.checkText(r.Dir, MaxText)
+	dir.checkText(r.Dir, syntax.MaxText)
 	switch {
 	case r.Dir == "" || path.IsAbs(r.Dir):
 	case r.Artifact == "":
-		dir.fail("%s is inside the package, but there is no run.artifact; use an absolute path", quote(r.Dir))
+		dir.fail("%s is inside the package, but there is no run.artifact; use an absolute path", syntax.Quote(r.Dir))
 	case !pathStaysInsideDir(r.Dir):
-		dir.fail("%s leaves the package", quote(r.Dir))
+		dir.fail("%s leaves the package", syntax.Quote(r.Dir))
 	}
 }
 
@@ -116,16 +109,16 @@ func (r Run) hasPackageOrImage() bool { return r.Artifact != "" || r.Image != ""
 
 func (r Run) checkArtifact(f field) {
 	artifact, digest := f.at("artifact"), f.at("digest")
-	artifact.checkText(r.Artifact, MaxText)
+	artifact.checkText(r.Artifact, syntax.MaxText)
 
 	remote := strings.HasPrefix(r.Artifact, "https://")
 	switch {
-	case strings.HasPrefix(r.Artifact, "sha256:") && !digestForm().MatchString(r.Artifact):
-		artifact.fail("%s is not sha256: and 64 hex digits", quote(r.Artifact))
+	case strings.HasPrefix(r.Artifact, "sha256:") && !syntax.DigestForm().MatchString(r.Artifact):
+		artifact.fail("%s is not sha256: and 64 hex digits", syntax.Quote(r.Artifact))
 	case strings.Contains(r.Artifact, "://") && !remote:
-		artifact.fail("%s: only https:// is fetched; besides it there are a local path and sha256:…", quote(r.Artifact))
+		artifact.fail("%s: only https:// is fetched; besides it there are a local path and sha256:…", syntax.Quote(r.Artifact))
 	case remote && r.Digest == "":
-		artifact.fail("%s needs run.digest, the sha256:… of what it serves", quote(r.Artifact))
+		artifact.fail("%s needs run.digest, the sha256:… of what it serves", syntax.Quote(r.Artifact))
 	case remote:
 		checkArtifactURL(artifact, r.Artifact)
 	}
@@ -134,8 +127,8 @@ func (r Run) checkArtifact(f field) {
 	case r.Digest == "":
 	case !remote:
 		digest.fail("run.digest is for an https:// artifact or an image")
-	case !digestForm().MatchString(r.Digest):
-		digest.fail("%s is not sha256: and 64 hex digits", quote(r.Digest))
+	case !syntax.DigestForm().MatchString(r.Digest):
+		digest.fail("%s is not sha256: and 64 hex digits", syntax.Quote(r.Digest))
 	}
 }
 
@@ -155,9 +148,9 @@ func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) 
 	switch {
 	case path.IsAbs(program) || !strings.Contains(program, "/"):
 	case !packaged:
-		f.item(0).fail("%s is inside the package, but there is no run.artifact; use an absolute path, or a bare name to look up in PATH", quote(program))
+		f.item(0).fail("%s is inside the package, but there is no run.artifact; use an absolute path, or a bare name to look up in PATH", syntax.Quote(program))
 	case !pathStaysInsideDir(program):
-		f.item(0).fail("%s leaves the package", quote(program))
+		f.item(0).fail("%s leaves the package", syntax.Quote(program))
 	}
 
 	for i, word := range argv {
@@ -184,7 +177,7 @@ func (p Place) checkPlacementRules(f field) {
 	rules(f.at("require"), p.Require)
 	rules(f.at("prefer"), p.Prefer)
 	if p.Spread != "" && !labelForm().MatchString(p.Spread) {
-		f.at("spread").fail("%s is not the name of a label", quote(p.Spread))
+		f.at("spread").fail("%s is not the name of a label", syntax.Quote(p.Spread))
 	}
 }
 
@@ -207,7 +200,7 @@ func (a App) checkLifecycle(f field) {
 	if a.Update.Strategy == StrategyBlueGreen && a.PerHost && a.Run.HostNetwork() {
 		for _, name := range sortedKeys(a.Ports) {
 			if p := a.Ports[name].Static; p != 0 {
-				f.at("update.strategy").fail("blue-green runs two copies on every host, and port %s can be had only once; leave out static, or use rolling", quote(name))
+				f.at("update.strategy").fail("blue-green runs two copies on every host, and port %s can be had only once; leave out static, or use rolling", syntax.Quote(name))
 				break
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 var checkTypes = []string{
@@ -13,7 +15,7 @@ var checkTypes = []string{
 
 func (c Check) check(f field, a App) {
 	if !slices.Contains(checkTypes, string(c.Type)) {
-		f.at("type").fail("%s is not a check: %s", quote(string(c.Type)), allowedValuesHint(string(c.Type), checkTypes))
+		f.at("type").fail("%s is not a check: %s", syntax.Quote(string(c.Type)), syntax.AllowedValuesHint(string(c.Type), checkTypes))
 		return
 	}
 
@@ -41,8 +43,8 @@ func (c Check) checkProbeTarget(f field, a App) {
 	if c.Type == CheckHTTP {
 		p := f.at("path")
 		p.checkTemplate(c.Path, a.Ports)
-		if !strings.HasPrefix(c.Path, "/") || strings.ContainsFunc(c.Path, isInvalidPathRune) || len(c.Path) > MaxText {
-			p.fail("%s is not the path of a request; it begins with / and has no space", quote(c.Path))
+		if !strings.HasPrefix(c.Path, "/") || strings.ContainsFunc(c.Path, isInvalidPathRune) || len(c.Path) > syntax.MaxText {
+			p.fail("%s is not the path of a request; it begins with / and has no space", syntax.Quote(c.Path))
 		}
 	} else if c.Path != "" {
 		f.at("path").fail("a path is for http checks, not %s", c.Type)
@@ -59,11 +61,11 @@ func (c Check) checkProbeTarget(f field, a App) {
 	case c.Port == "":
 		port.fail("the app has %d ports; name the one to check", len(a.Ports))
 	case !known:
-		port.fail("%s is not a port of the app: %s", quote(c.Port), allowedValuesHint(c.Port, sortedKeys(a.Ports)))
+		port.fail("%s is not a port of the app: %s", syntax.Quote(c.Port), syntax.AllowedValuesHint(c.Port, sortedKeys(a.Ports)))
 	case a.Ports[c.Port].Of != "":
-		port.fail("no copy listens on port %s; check %s", quote(c.Port), quote(a.Ports[c.Port].Of))
+		port.fail("no copy listens on port %s; check %s", syntax.Quote(c.Port), syntax.Quote(a.Ports[c.Port].Of))
 	case !a.Ports[c.Port].TCP():
-		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", quote(c.Port), c.Type)
+		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", syntax.Quote(c.Port), c.Type)
 	}
 
 	if runs {
@@ -94,20 +96,20 @@ func (f field) checkText(s string, maxBytes int) {
 	case len(s) > maxBytes:
 		f.fail("%d bytes; at most %d are allowed", len(s), maxBytes)
 	case !utf8.ValidString(s):
-		f.fail("%s is not UTF-8", quote(s))
+		f.fail("%s is not UTF-8", syntax.Quote(s))
 	case strings.ContainsFunc(s, unicode.IsControl):
-		f.fail("%s has a control character in it", quote(s))
-	case strings.Contains(s, LiteralOpen):
+		f.fail("%s has a control character in it", syntax.Quote(s))
+	case strings.Contains(s, syntax.LiteralOpen):
 		f.fail("a literal ${ stands only in the commands, env and checks of apps; write $NAME, or use a script")
 	case strings.Contains(s, "${"):
-		f.fail("%s: placeholders stand in commands, env and checks only", quote(s))
+		f.fail("%s: placeholders stand in commands, env and checks only", syntax.Quote(s))
 	}
 }
 
 // checkCommandWord validates a word of a command of a reflex or a sense. It may be a script of several lines, with
 // LiteralOpen for the shell's "${".
 func (f field) checkCommandWord(s string) {
-	f.checkText(strings.NewReplacer(LiteralOpen, "   ", "\n", " ", "\t", " ").Replace(s), MaxText)
+	f.checkText(strings.NewReplacer(syntax.LiteralOpen, "   ", "\n", " ", "\t", " ").Replace(s), syntax.MaxText)
 }
 
 // checkTemplate validates a string that may hold placeholders. Control characters are allowed, except NUL, which no
@@ -120,18 +122,18 @@ func (f field) checkTemplateUpTo(s string, maxBytes int, ports map[string]Port) 
 		f.fail("%d bytes; at most %d are allowed", len(s), maxBytes)
 		return
 	case !utf8.ValidString(s) || strings.ContainsRune(s, 0):
-		f.fail("%s is not UTF-8 without NUL", quote(s))
+		f.fail("%s is not UTF-8 without NUL", syntax.Quote(s))
 		return
 	}
 
-	names, err := Placeholders(s)
+	names, err := syntax.Placeholders(s)
 	f.failIf(err)
 	for _, name := range names {
-		port, isPort := strings.CutPrefix(name, PortPlaceholder)
+		port, isPort := strings.CutPrefix(name, syntax.PortPlaceholder)
 		if p, known := ports[port]; isPort && !known {
 			f.fail("${%s}: the app declares no such port; add port %q {}", name, port)
 		} else if isPort && p.Of != "" {
-			f.fail("${%s}: no copy listens on that port; use the port %s", name, quote(p.Of))
+			f.fail("${%s}: no copy listens on that port; use the port %s", name, syntax.Quote(p.Of))
 		}
 	}
 }
@@ -143,13 +145,13 @@ func (f field) checkExpression(s string) {
 	case len(s) > MaxExpression:
 		f.fail("%d bytes; an expression has at most %d", len(s), MaxExpression)
 	case !utf8.ValidString(s):
-		f.fail("%s is not UTF-8", quote(s))
+		f.fail("%s is not UTF-8", syntax.Quote(s))
 	}
 }
 
 func (f field) checkOneOf(s string, allowed ...string) {
 	if !slices.Contains(allowed, s) {
-		f.fail("%s is not known: %s", quote(s), allowedValuesHint(s, allowed))
+		f.fail("%s is not known: %s", syntax.Quote(s), syntax.AllowedValuesHint(s, allowed))
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // checkGroupSettings validates the fields that tie an app to a group on one host: shared volumes and a shared network
@@ -11,7 +13,7 @@ import (
 func (a App) checkGroupSettings(f field) {
 	if owner, ok := strings.CutPrefix(a.Run.Network, NetworkOfApp); ok && a.Run.Image != "" {
 		at := f.at("run.network")
-		if at.failIf(CheckName(owner)); owner == a.Name {
+		if at.failIf(syntax.CheckName(owner)); owner == a.Name {
 			at.fail("an app cannot join its own network namespace; write network = %q", NetworkOwn)
 		}
 	}
@@ -51,8 +53,8 @@ func (a App) checkSharedVolumeMount(f field, name string) {
 	v := a.Volumes[name]
 	app, volume, _ := v.Lender(name)
 	switch {
-	case CheckName(app) != nil || CheckName(volume) != nil:
-		f.at("from").fail("%s is not APP or APP:VOLUME, as in \"web:uploads\"", quote(v.From))
+	case syntax.CheckName(app) != nil || syntax.CheckName(volume) != nil:
+		f.at("from").fail("%s is not APP or APP:VOLUME, as in \"web:uploads\"", syntax.Quote(v.From))
 	case app == a.Name && volume == name:
 		f.at("from").fail("a volume cannot take its files from itself; write shared = true in place of from")
 	case app == a.Name:
@@ -73,13 +75,13 @@ func (a App) checkSharedVolumeMount(f field, name string) {
 		set bool
 	}{{"mirror", v.Mirror != nil}, {"backup", v.Backup != nil}, {"source", v.Source != ""}, {"on_loss", v.OnLoss != OnLossWait}} {
 		if setting.set {
-			f.at(setting.key).fail("a volume with from has no files of its own; move %s to volume %s of app %s", setting.key, quote(volume), quote(app))
+			f.at(setting.key).fail("a volume with from has no files of its own; move %s to volume %s of app %s", setting.key, syntax.Quote(volume), syntax.Quote(app))
 		}
 	}
 
 	subdir := f.at("subdir")
-	if subdir.checkText(v.Subdir, MaxText); path.IsAbs(v.Subdir) || !pathStaysInsideDir(v.Subdir) {
-		subdir.fail("%s is not a directory within the volume; write a relative path, as in \"media/thumbs\"", quote(v.Subdir))
+	if subdir.checkText(v.Subdir, syntax.MaxText); path.IsAbs(v.Subdir) || !pathStaysInsideDir(v.Subdir) {
+		subdir.fail("%s is not a directory within the volume; write a relative path, as in \"media/thumbs\"", syntax.Quote(v.Subdir))
 	}
 }
 
@@ -89,12 +91,12 @@ func checkVolumeShared(f field, owner App, volume string) {
 	case !ok && len(owner.Volumes) == 0:
 		f.fail("app %s has no volume; add volume %q { shared = true } to it", owner.Name, volume)
 	case !ok:
-		f.fail("app %s has no volume %s: %s", owner.Name, quote(volume), allowedValuesHint(volume, sortedKeys(owner.Volumes)))
+		f.fail("app %s has no volume %s: %s", owner.Name, syntax.Quote(volume), syntax.AllowedValuesHint(volume, sortedKeys(owner.Volumes)))
 	case v.From != "":
 		app, name, _ := v.Lender(volume)
-		f.fail("volume %s of app %s has no files of its own; write from = %s", quote(volume), owner.Name, quote(app+":"+name))
+		f.fail("volume %s of app %s has no files of its own; write from = %s", syntax.Quote(volume), owner.Name, syntax.Quote(app+":"+name))
 	case !v.Shared:
-		f.fail("app %s does not share its volume %s; add shared = true to that volume", owner.Name, quote(volume))
+		f.fail("app %s does not share its volume %s; add shared = true to that volume", owner.Name, syntax.Quote(volume))
 	}
 }
 
@@ -144,7 +146,7 @@ func (d *dependencyChecker) checkGroupMembers(f field, a App) {
 		case volumeOwner.Run.User == "":
 			at.fail("apps that share files need a common user; add run.user to app %s", app)
 		case a.Run.Image == "" && a.Run.User != volumeOwner.Run.User:
-			at.fail("apps that share files need a common user; write run.user = %s, as app %s does", quote(volumeOwner.Run.User), app)
+			at.fail("apps that share files need a common user; write run.user = %s, as app %s does", syntax.Quote(volumeOwner.Run.User), app)
 		}
 	}
 }
@@ -153,7 +155,7 @@ func (d *dependencyChecker) checkGroupMembers(f field, a App) {
 func checkNamespaceOwner(f field, owner App) {
 	switch {
 	case owner.Run.NetworkApp() != "":
-		f.fail("app %s has no network namespace of its own; write network = %s", owner.Name, quote(owner.Run.Network))
+		f.fail("app %s has no network namespace of its own; write network = %s", owner.Name, syntax.Quote(owner.Run.Network))
 	case owner.Run.HostNetwork():
 		f.fail("app %s uses the network of its host; give it network = %q, or remove network here", owner.Name, NetworkOwn)
 	case owner.Copies() > 1:

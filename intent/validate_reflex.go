@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // maxOutputPattern limits the length of Reflex.Output, because hosts match it against each line that a copy prints.
@@ -39,14 +41,14 @@ func checkReflexes(f field, list []Reflex) {
 	for i, r := range list {
 		r.check(f.item(i))
 		if seen[r.Name] && r.Name != "" {
-			f.item(i).at("name").fail("%s is declared twice", quote(r.Name))
+			f.item(i).at("name").fail("%s is declared twice", syntax.Quote(r.Name))
 		}
 		seen[r.Name] = true
 	}
 }
 
 func (r Reflex) check(f field) {
-	f.at("name").failIf(CheckName(r.Name))
+	f.at("name").failIf(syntax.CheckName(r.Name))
 	f.at("when").checkExpression(r.When)
 	if r.Clear != "" {
 		f.at("clear").checkExpression(r.Clear)
@@ -56,7 +58,7 @@ func (r Reflex) check(f field) {
 	f.at("clear_for").checkDuration(r.ClearFor)
 	f.at("max_age").checkDuration(r.MaxAge)
 	f.at("cooldown").checkDuration(r.Cooldown)
-	f.at("scope").checkText(r.Scope, MaxText)
+	f.at("scope").checkText(r.Scope, syntax.MaxText)
 	f.at("output").checkText(r.Output, maxOutputPattern)
 	if len(r.Output) <= maxOutputPattern {
 		_, err := regexp.Compile(r.Output)
@@ -88,7 +90,7 @@ func (r Reflex) check(f field) {
 func (a Action) check(f field) {
 	targets, known := actionTargets[a.Op]
 	if !known {
-		f.at("op").fail("%s is not an action: %s", quote(a.Op), allowedValuesHint(a.Op, ActionOps()))
+		f.at("op").fail("%s is not an action: %s", syntax.Quote(a.Op), syntax.AllowedValuesHint(a.Op, ActionOps()))
 		return
 	}
 
@@ -98,7 +100,7 @@ func (a Action) check(f field) {
 	case targets == targetNone && a.Target != "":
 		f.at("target").fail("%s acts on this host and takes no target", a.Op)
 	}
-	f.at("target").checkText(a.Target, MaxText)
+	f.at("target").checkText(a.Target, syntax.MaxText)
 
 	args := f.at("args")
 	if len(a.Args) > MaxActions {
@@ -106,20 +108,20 @@ func (a Action) check(f field) {
 		return
 	}
 	for _, k := range sortedKeys(a.Args) {
-		args.checkText(k, MaxName)
+		args.checkText(k, syntax.MaxName)
 		switch a.Op {
 		case "webhook":
-			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a webhook's message may contain newlines and placeholders
+			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), syntax.MaxText) // a webhook's message may contain newlines and placeholders
 		case "run":
 			args.checkCommandWord(a.Args[k])
 		default:
-			args.checkText(a.Args[k], MaxText)
+			args.checkText(a.Args[k], syntax.MaxText)
 		}
 	}
 
 	switch a.Op {
 	case "signal":
-		args.checkOneOf(a.Args["signal"], signals...)
+		args.checkOneOf(a.Args["signal"], syntax.Signals()...)
 	case "webhook":
 		_, err := a.Webhook()
 		f.at("target").failIf(err)
@@ -150,26 +152,9 @@ func (a Action) Unit() (unit string, ok bool) {
 	return "", false
 }
 
-// ActLists returns the actions as they are written: each nested list is one element, and so is each other action.
-func (r Reflex) ActLists() (lists [][]Action) {
-	for _, a := range r.Act {
-		if last := len(lists) - 1; a.WithPrevious && last >= 0 {
-			lists[last] = append(lists[last], a)
-		} else {
-			lists = append(lists, []Action{a})
-		}
-	}
-	return lists
-}
-
 // NamesUnit reports whether an action of the reflex names a systemd unit.
 func (r Reflex) NamesUnit() bool {
 	return slices.ContainsFunc(r.Act, func(a Action) bool { _, ok := a.Unit(); return ok })
-}
-
-// Cordons reports whether the reflex has the action cordon().
-func (r Reflex) Cordons() bool {
-	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "cordon" })
 }
 
 // checkRateLimit validates a limit such as "3/10m".
@@ -180,5 +165,5 @@ func checkRateLimit(s string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s is not a limit such as 3/10m, three in ten minutes", quote(s))
+	return fmt.Errorf("%s is not a limit such as 3/10m, three in ten minutes", syntax.Quote(s))
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The range of run.open_files. The maximum is Linux's default of fs.nr_open.
@@ -13,7 +14,7 @@ const (
 	maxOpenFiles = 1 << 20
 )
 
-const copyPlaceholder = "${" + PlaceholderCopy + "}"
+const copyPlaceholder = "${" + syntax.PlaceholderCopy + "}"
 
 var umaskForm = lazyregexp.New(`^0?[0-7]{3}$`)
 
@@ -24,7 +25,7 @@ var reservedRuntimeDirs = []string{"credentials", "dbus", "ganglion", "lock", "l
 func checkProcessSettings(f field, a App) {
 	r := a.Run
 	if r.Umask != "" && !umaskForm().MatchString(r.Umask) {
-		f.at("umask").fail("%s is not a umask; write three or four octal digits, as in \"0027\"", quote(r.Umask))
+		f.at("umask").fail("%s is not a umask; write three or four octal digits, as in \"0027\"", syntax.Quote(r.Umask))
 	}
 	if r.OpenFiles != 0 {
 		f.at("open_files").checkRange(r.OpenFiles, minOpenFiles, maxOpenFiles)
@@ -34,7 +35,7 @@ func checkProcessSettings(f field, a App) {
 	switch dir := f.at("runtime_dir"); {
 	case name == "":
 	case !labelForm().MatchString(name):
-		dir.fail("%s is not a name in /run; write \"web\" for /run/web, with letters, digits, '-', '_', '.' and ${copy.n}", quote(r.RuntimeDir))
+		dir.fail("%s is not a name in /run; write \"web\" for /run/web, with letters, digits, '-', '_', '.' and ${copy.n}", syntax.Quote(r.RuntimeDir))
 	case slices.Contains(reservedRuntimeDirs, name):
 		dir.fail("/run/%s belongs to the host; choose another name", name)
 	case r.SharesRuntimeDir(a.Ports) && (a.Copies() > 1 || a.Update.Strategy == StrategyBlueGreen):
@@ -54,7 +55,7 @@ func (r Run) checkBefore(f field, ports map[string]Port) {
 
 	checkCommand(f, r.Before, r.Artifact != "", ports)
 	if names := slices.DeleteFunc(sortedKeys(r.Env), func(name string) bool { return !strings.Contains(name, ".") }); len(names) > 0 {
-		f.fail("the shell that runs it would drop the variable %s; leave one of them out", quote(names[0]))
+		f.fail("the shell that runs it would drop the variable %s; leave one of them out", syntax.Quote(names[0]))
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // web is a valid app that uses most of the vocabulary.
@@ -172,12 +174,12 @@ func TestDuplicateStaticPortIsRefused(t *testing.T) {
 
 func TestNamesAreValidated(t *testing.T) {
 	for _, ok := range []string{"a", "0", "web-2", strings.Repeat("a", 63)} {
-		if err := CheckName(ok); err != nil {
+		if err := syntax.CheckName(ok); err != nil {
 			t.Errorf("%q: %v", ok, err)
 		}
 	}
 	for _, bad := range []string{"", "-a", "A", "a_b", "a.b", "a/b", "..", "a\n", "ä", strings.Repeat("a", 64)} {
-		if CheckName(bad) == nil {
+		if syntax.CheckName(bad) == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}

@@ -4,10 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-)
 
-// VarsEnv is the variable in which ganglion passes the values of --var to a Go program, as a JSON object.
-const VarsEnv = "GANGLION_VARS"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
+)
 
 // Var returns the value given with --var NAME=VALUE, or the fallback value if there is none. Main rejects a --var that the
 // program never asks for. [Live] does not support --var, so there the result is always the fallback value.
@@ -25,7 +24,7 @@ func (m *Mesh) setVars(text string) error {
 		return nil
 	}
 	if err := json.Unmarshal([]byte(text), &m.vars); err != nil {
-		return fmt.Errorf("read %s: %w", VarsEnv, err)
+		return fmt.Errorf("read %s: %w", syntax.VarsEnv, err)
 	}
 	return nil
 }
@@ -34,7 +33,7 @@ func (m *Mesh) setVars(text string) error {
 func (m *Mesh) unusedVarProblems() (lines []string) {
 	for _, name := range sortedKeys(m.vars) {
 		if !slices.Contains(m.requestedVars, name) {
-			lines = append(lines, fmt.Sprintf("--var %s: the program does not ask for it with m.Var", quote(name)))
+			lines = append(lines, fmt.Sprintf("--var %s: the program does not ask for it with m.Var", syntax.Quote(name)))
 		}
 	}
 	return lines

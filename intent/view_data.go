@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // ViewData is a snapshot of the mesh state: the JSON that [Live] reads on its standard input. Missing and stale values are
@@ -147,19 +149,19 @@ func (r Read) checkTopicAndSelectors(f field) {
 	f.at("topic").checkOneOf(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense",
 		"apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
 	if r.Host != "" {
-		f.at("host").failIf(CheckName(r.Host))
+		f.at("host").failIf(syntax.CheckName(r.Host))
 	}
 	if r.App != "" || r.Measured() && r.Topic != TopicSense {
-		f.at("app").failIf(CheckName(r.App))
+		f.at("app").failIf(syntax.CheckName(r.App))
 	}
 
 	switch name := f.at("name"); {
 	case r.Topic == TopicSense:
-		name.failIf(CheckName(r.Name))
-	case (r.Topic == TopicMetric || r.Topic == TopicRate) && (len(r.Name) > MaxText || !metricForm().MatchString(r.Name)):
-		name.fail("%s is not the name of a metric; select labels with Where", quote(r.Name))
+		name.failIf(syntax.CheckName(r.Name))
+	case (r.Topic == TopicMetric || r.Topic == TopicRate) && (len(r.Name) > syntax.MaxText || !metricForm().MatchString(r.Name)):
+		name.fail("%s is not the name of a metric; select labels with Where", syntax.Quote(r.Name))
 	case r.Topic != TopicMetric && r.Topic != TopicRate && r.Name != "" && !labelForm().MatchString(r.Name):
-		name.fail("%s is not the name of a label", quote(r.Name))
+		name.fail("%s is not the name of a label", syntax.Quote(r.Name))
 	}
 	if r.Topic == TopicTime && (r.Every < Second || r.Every%Second != 0) {
 		f.at("every").fail("%s is not a whole number of seconds, from 1s", r.Every)

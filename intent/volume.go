@@ -1,12 +1,12 @@
 package intent
 
 import (
-	"cmp"
 	"path"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Volume is data that a copy of an app writes and needs again. The data stays on the host
@@ -71,15 +71,6 @@ func (a App) VolumeDir(name string) string {
 	return "volumes/" + name
 }
 
-// VolumeDirs returns the data directories of the app's own volumes, relative to the copy's directory and ordered by volume
-// name.
-func (a App) VolumeDirs() (dirs []string) {
-	for _, name := range a.OwnVolumes() {
-		dirs = append(dirs, a.VolumeDir(name))
-	}
-	return dirs
-}
-
 // volumePaths returns the path of each volume that has one, by name. A volume without a path is left out, because it
 // does not affect the copy's process.
 func volumePaths(volumes map[string]Volume) map[string]string {
@@ -105,46 +96,6 @@ func volumesForVersionHash(volumes map[string]Volume) map[string]Volume {
 		}
 	}
 	return out
-}
-
-// WithVolumesOf returns the app with its volumes replaced by those of the given version. Volumes without a path are not
-// versioned, so they stay. The settings Mirror, Backup, KeepFirst, Owner and Mode also keep their current values.
-func (a App) WithVolumesOf(made App) App {
-	volumes := make(map[string]Volume)
-	for name, v := range a.Volumes {
-		if v.Path == "" {
-			if other := made.Volumes[name]; other.Path == "" {
-				v.Source = other.Source
-			}
-			volumes[name] = v
-		}
-	}
-
-	_, mirrored := a.Mirror()
-	_, backedUp := a.Backup()
-	for name, v := range made.Volumes {
-		if v.Path == "" {
-			continue
-		}
-		if current, stillDeclared := a.Volumes[name]; (stillDeclared || mirrored || backedUp) && v.From == "" {
-			if v.Mirror, v.Backup = current.Mirror, current.Backup; v.OnLoss == OnLossMirror || current.OnLoss == OnLossMirror {
-				v.OnLoss = cmp.Or(current.OnLoss, OnLossWait)
-			}
-			if current.Source != "" {
-				v.KeepFirst = current.KeepFirst
-			}
-			if stillDeclared && made.Run.Image != "" {
-				v.Owner, v.Mode = current.Owner, current.Mode
-			}
-		}
-		volumes[name] = v
-	}
-
-	a.Volumes = nil
-	if len(volumes) > 0 {
-		a.Volumes = volumes
-	}
-	return a
 }
 
 func normalizeVolumes(volumes map[string]Volume) map[string]Volume {
@@ -179,7 +130,7 @@ func (a App) checkVolumes(f field) {
 	seen := make(map[string]string) // names of the volumes checked so far, by mount path
 	for _, name := range sortedKeys(a.Volumes) {
 		v, at := a.Volumes[name], f.key(name)
-		if err := CheckName(name); err != nil {
+		if err := syntax.CheckName(name); err != nil {
 			at.fail("%v", err)
 			continue
 		}
@@ -192,10 +143,10 @@ func (a App) checkVolumes(f field) {
 		for _, other := range sortedKeys(seen) {
 			switch {
 			case v.Path == "" && other == "":
-				at.fail("volume %s has no path either; only one volume can be STATE_DIR", quote(seen[other]))
+				at.fail("volume %s has no path either; only one volume can be STATE_DIR", syntax.Quote(seen[other]))
 			case a.Run.Image != "" && v.Path != other: // an app with an image may mount one volume inside another
 			case v.Path != "" && other != "" && (pathtree.Within(v.Path, other) || pathtree.Within(other, v.Path)):
-				at.at("path").fail("%s and the path %s of volume %s lie in one another; give them separate directories", quote(v.Path), quote(other), quote(seen[other]))
+				at.at("path").fail("%s and the path %s of volume %s lie in one another; give them separate directories", syntax.Quote(v.Path), syntax.Quote(other), syntax.Quote(seen[other]))
 			}
 		}
 		seen[v.Path] = name
@@ -214,7 +165,7 @@ func (v Volume) checkContent(f field, a App) {
 	switch file := f.at("file"); {
 	case v.File == "":
 	case !plainFileName().MatchString(v.File):
-		file.fail("%s is not the name of a file; write one like settings.json", quote(v.File))
+		file.fail("%s is not the name of a file; write one like settings.json", syntax.Quote(v.File))
 	case v.Source == "":
 		file.fail("the file needs its first content; name a local file as source")
 	case v.Shared:
@@ -227,19 +178,19 @@ var plainFileName = lazyregexp.New(`^\w[\w.-]{0,99}$`)
 // checkPath validates the path of a volume, and reports whether it is valid.
 func (v Volume) checkPath(f field) bool {
 	before := len(f.collector.problems)
-	f.checkText(v.Path, MaxText)
+	f.checkText(v.Path, syntax.MaxText)
 	switch {
 	case v.Path == "" || len(f.collector.problems) > before:
 	case strings.Contains(v.Path, "$"):
-		f.fail("%s: a path has no variables; leave path out to use STATE_DIR", quote(v.Path))
+		f.fail("%s: a path has no variables; leave path out to use STATE_DIR", syntax.Quote(v.Path))
 	case !path.IsAbs(v.Path):
-		f.fail("%s is not an absolute path, as in /var/lib/redis; leave path out to use STATE_DIR", quote(v.Path))
+		f.fail("%s is not an absolute path, as in /var/lib/redis; leave path out to use STATE_DIR", syntax.Quote(v.Path))
 	case v.Path == "/":
 		f.fail("a volume cannot take the place of /; name a directory, as in /var/lib/redis")
 	default:
 		for _, p := range systemPaths {
 			if pathtree.Within(v.Path, p) {
-				f.fail("%s belongs to the kernel; name a directory for data, as in /var/lib/redis", quote(v.Path))
+				f.fail("%s belongs to the kernel; name a directory for data, as in /var/lib/redis", syntax.Quote(v.Path))
 			}
 		}
 	}

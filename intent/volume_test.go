@@ -78,18 +78,6 @@ func TestVersionDependsOnVolumePaths(t *testing.T) {
 	}
 }
 
-func TestWithVolumesOfTakesOnlyVolumesWithAPathFromTheOtherVersion(t *testing.T) {
-	now := withVolumes(map[string]Volume{"state": {OnLoss: OnLossEmpty}, "new": {Path: "/new"}})
-	made := withVolumes(map[string]Volume{"old": {Path: "/old"}, "other": {}})
-	want := map[string]Volume{"state": {OnLoss: OnLossEmpty}, "old": {Path: "/old"}}
-	if got := now.WithVolumesOf(made).Volumes; !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-	if got := web().WithVolumesOf(web()).Volumes; got != nil {
-		t.Errorf("an app without volumes gets %v", got)
-	}
-}
-
 func TestWhichAppsMayStartWithEmptyData(t *testing.T) {
 	for _, c := range []struct {
 		volumes map[string]Volume

@@ -1,5 +1,7 @@
 package intent
 
+import "github.com/ganglion-mesh/ganglion/internal/spec/syntax"
+
 // Warnings lists settings that are valid but are probably mistakes. The declarations must have passed Validate.
 func (in Intents) Warnings() []Problem {
 	var out []Problem
@@ -41,7 +43,7 @@ func warnOfUnusableAddresses(f field, a App) {
 	}
 
 	if a.Run.Network == NetworkNone {
-		a.eachReference(func(at field, ref Reference) {
+		a.eachReference(func(at field, ref syntax.Reference) {
 			at.fail("%v cannot be reached with network = %q; write network = %q", ref, NetworkNone, NetworkOwn)
 		}, f)
 	}
@@ -51,7 +53,7 @@ func warnOfUnusableAddresses(f field, a App) {
 			return // with a published port, ${host.addr} may rightly be used to advertise it
 		}
 	}
-	a.eachPlaceholder(PlaceholderHostAddr, f, func(at field, _ string) {
+	a.eachPlaceholder(syntax.PlaceholderHostAddr, f, func(at field, _ string) {
 		at.fail("${host.addr} is not an address of a copy with network = %q; to listen, use 0.0.0.0", a.Run.Network)
 	})
 }

@@ -6,7 +6,8 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Webhook parses the URL of a webhook action. It must be https, or http to the host itself.
@@ -18,37 +19,20 @@ func parseWebhookURL(text string, anyHTTP bool) (*url.URL, error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || u.Opaque != "":
-		return nil, fmt.Errorf("%s is not an address such as https://example.org/hook", quote(text))
+		return nil, fmt.Errorf("%s is not an address such as https://example.org/hook", syntax.Quote(text))
 	case u.User != nil:
-		return nil, fmt.Errorf("%s has a user or a password in it, which all who read the reflex would see; leave it out", quote(u.Redacted()))
+		return nil, fmt.Errorf("%s has a user or a password in it, which all who read the reflex would see; leave it out", syntax.Quote(u.Redacted()))
 	case u.Fragment != "":
-		return nil, fmt.Errorf("%s has a fragment, which is not sent; leave it out", quote(text))
+		return nil, fmt.Errorf("%s has a fragment, which is not sent; leave it out", syntax.Quote(text))
 	case u.Scheme == "https", u.Scheme == "http" && (anyHTTP || isLoopback(u.Hostname())):
 		return u, nil
 	}
-	return nil, fmt.Errorf("%s %w; http is for the host itself alone (127.0.0.1, ::1, localhost)", quote(text), errPlainHTTP)
+	return nil, fmt.Errorf("%s %w; http is for the host itself alone (127.0.0.1, ::1, localhost)", syntax.Quote(text), errPlainHTTP)
 }
 
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && addr.IsLoopback()
-}
-
-// The placeholders in the body of a webhook, besides PlaceholderHostName.
-const (
-	PlaceholderReflexName   = "reflex.name"
-	PlaceholderReflexTarget = "reflex.target" // the target that the reflex fired for, such as "copy:web/2" or "host"
-	PlaceholderReflexFacts  = "reflex.facts"  // the values that the condition read
-	PlaceholderReflexResult = "reflex.result" // the result of the action before the webhook: "ok", or its error
-)
-
-// CheckBodyPlaceholder returns an error unless ${name} is a valid placeholder in the body of a reflex's webhook action.
-func CheckBodyPlaceholder(name string) error {
-	names := []string{PlaceholderHostName, PlaceholderReflexName, PlaceholderReflexTarget, PlaceholderReflexFacts, PlaceholderReflexResult}
-	if slices.Contains(names, name) {
-		return nil
-	}
-	return fmt.Errorf("unknown placeholder %s: the body of a webhook has ${%s}", quote("${"+name+"}"), strings.Join(names, "}, ${"))
 }
 
 // Body returns the custom JSON payload of a webhook action: Action.Args, with placeholders filled in from the given map. An
@@ -57,7 +41,7 @@ func (a Action) Body(values map[string]string) (map[string]string, error) {
 	body := map[string]string{}
 	for _, k := range sortedKeys(a.Args) {
 		var err error
-		if body[k], err = expand(a.Args[k], CheckBodyPlaceholder, func(name string) (string, error) { return values[name], nil }); err != nil {
+		if body[k], err = syntax.ExpandWith(a.Args[k], syntax.CheckBodyPlaceholder, func(name string) (string, error) { return values[name], nil }); err != nil {
 			return nil, err
 		}
 	}

@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // knownStringValues lists the possible values of the string variables that have only a few.
@@ -50,7 +52,7 @@ func (l *linter) checkStringValues(field string, c *expr.Condition) {
 				continue
 			}
 			fix := "it is one of " + strings.Join(knownStringValues[id], ", ")
-			if near := cmp.Or(intent.Nearest(word, knownStringValues[id]), intent.Nearest("SIG"+word, knownStringValues[id])); near != "" {
+			if near := cmp.Or(syntax.Nearest(word, knownStringValues[id]), syntax.Nearest("SIG"+word, knownStringValues[id])); near != "" {
 				fix = fmt.Sprintf("did you mean '%s'?", near)
 			}
 			l.add(LintNever, false, field, fmt.Sprintf("%s is never %q", id, word), fix)
@@ -61,11 +63,11 @@ func (l *linter) checkStringValues(field string, c *expr.Condition) {
 // checkSeverities finds a misspelt severity, which counts as a notice.
 func (l *linter) checkSeverities() {
 	for i, a := range l.rule.source.Act {
-		if a.Severity() != intent.SeverityNotice {
+		if spec.SeverityOf(a) != intent.SeverityNotice {
 			continue
 		}
 		word := a.Args["severity"]
-		if near := intent.Nearest(strings.ToLower(word), []string{string(intent.SeverityCritical), string(intent.SeverityWarning)}); near != "" {
+		if near := syntax.Nearest(strings.ToLower(word), []string{string(intent.SeverityCritical), string(intent.SeverityWarning)}); near != "" {
 			l.add(LintUnknown, false, fmt.Sprintf("act[%d]", i), fmt.Sprintf("the severity %q counts as a notice", word), fmt.Sprintf("did you mean %s?", near))
 		}
 	}

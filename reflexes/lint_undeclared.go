@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // DeclaredNames lists the names of the apps, custom senses and hosts of a mesh.
@@ -28,7 +28,7 @@ func LintUndeclaredNames(rules []*Rule, mesh DeclaredNames) (found []Finding) {
 			if what == "host" {
 				fix = "ganglion hosts lists the names"
 			}
-			if near := intent.Nearest(name, declared); near != "" {
+			if near := syntax.Nearest(name, declared); near != "" {
 				fix = fmt.Sprintf("did you mean %s?", near)
 			}
 			found = append(found, Finding{

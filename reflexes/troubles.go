@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
@@ -147,8 +148,8 @@ func (inst *ruleInstance) escalationStepsReached() []Rung {
 func mostSevereAlert(steps []Rung) (name string, severity intent.Severity) {
 	for i := range steps {
 		for _, notification := range steps[i].Tell {
-			if notification.Severity().Compare(severity) < 0 {
-				name, severity = notification.Target, notification.Severity()
+			if spec.SeverityOf(notification).Compare(severity) < 0 {
+				name, severity = notification.Target, spec.SeverityOf(notification)
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // BatchAction is what an Operation does.
@@ -87,7 +88,7 @@ func PartlyCommitted(cause error, operations []Operation, failed int) error {
 func SecretRollbackWarnings(present, earlier intent.App) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
 		from, to := present.Secrets[name], earlier.Secrets[name]
-		if present.WritesData() && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
+		if spec.WritesData(present) && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
 			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
 				"to keep that, apply the earlier files with the present value instead",
 				name, from.Version, to.Version, present.Name))

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // In an app that stops first, the old program never starts by itself on data that a failed program has changed. The hosts
@@ -29,7 +30,7 @@ func (c *copyPlan) runsAnotherProgram() bool { return c.app.RunsAnotherProgram(c
 
 // stableVersionHasData reports whether the app is known to have data that the stable version uses and another could change.
 func (a *appPlan) stableVersionHasData() bool {
-	return a.hasFiles() || a.Spec.WritesData() && a.Versions[a.Stable].WritesData()
+	return a.hasFiles() || spec.WritesData(a.Spec) && spec.WritesData(a.Versions[a.Stable])
 }
 
 // mayHaveChangedData reports whether an unproved program has changed the copy's data, or its host cannot say.
@@ -140,7 +141,7 @@ func (a *appPlan) addChangedDataHint(st *topology.AppStatus) {
 // the app has no backup, or if a restore would erase recent writes of a database that still works.
 func (a *appPlan) restoreCommandBefore(version string, st *topology.AppStatus) string {
 	_, saved := a.Spec.Backup()
-	if !saved || a.Spec.HasPeers() && st.Ready >= max(a.Spec.Quorum(), 1) || slices.ContainsFunc(a.Homes, a.BacksUpAnotherAppsData) {
+	if !saved || a.Spec.HasPeers() && st.Ready >= max(spec.Quorum(a.Spec), 1) || slices.ContainsFunc(a.Homes, a.BacksUpAnotherAppsData) {
 		return ""
 	}
 	for _, h := range slices.Backward(a.History) {

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // usesStartFirstMoves reports whether the app's copies move by starting a replacement before the old copy stops. Several
@@ -22,7 +23,7 @@ func (a *appPlan) usesStartFirstMoves() bool {
 // usesCopyNumber reports whether an app passes the copy number to its copies. A number in runtime_dir does not count,
 // because it only separates the copies on one host.
 func usesCopyNumber(spec intent.App) bool {
-	const number = "${" + intent.PlaceholderCopy + "}"
+	const number = "${" + syntax.PlaceholderCopy + "}"
 	hasPlaceholder := func(s string) bool { return strings.Contains(s, number) }
 	for _, value := range spec.Run.Env { // order does not matter
 		if hasPlaceholder(value) {

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // placementRequest holds a copy's requirements for a host.
@@ -288,7 +289,7 @@ func (h *hostPlan) deviceRefusal(n *placementRequest) string {
 		return ""
 	}
 	for _, device := range n.spec.Run.Devices {
-		path, _ := intent.SplitDevice(device)
+		path, _ := syntax.SplitDevice(device)
 		switch p, known := h.obs.Paths.Find(path); {
 		case p.Missing:
 			return "without the device " + path + " (connect it, or load its module)"

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // ListRetainedData returns the data that hosts keep although no copy uses it, sorted by copy and then newest first.
@@ -29,7 +30,7 @@ func (v *meshView) app(name string) *appPlan {
 func (v *meshView) listKeptData(match func(topology.CopyKey) bool) (list []topology.KeptData) {
 	for _, host := range v.hosts {
 		for _, k := range host.obs.Kept {
-			if !match(k.Copy) || !state.IsValidRetainedDataID(k.ID) || intent.CheckName(k.Copy.App) != nil {
+			if !match(k.Copy) || !state.IsValidRetainedDataID(k.ID) || syntax.CheckName(k.Copy.App) != nil {
 				continue
 			}
 			k.Host, k.Lineage, k.Relation = host.Name, topology.ParseLineage(string(k.Lineage)), ""

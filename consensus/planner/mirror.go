@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // mirrorPlanner chooses the hosts that keep the mirrors of each copy's data.
@@ -234,8 +235,8 @@ func (a *appPlan) takesBackupsFromMirror() bool {
 }
 
 // placementNamesHost reports whether an app names a host for its copies or its mirrors.
-func placementNamesHost(spec intent.App, host string) bool {
-	return slices.Contains(spec.Place.NamedHosts(), host) || slices.Contains(spec.Place.Holders, host)
+func placementNamesHost(app intent.App, host string) bool {
+	return slices.Contains(spec.NamedHosts(app.Place), host) || slices.Contains(app.Place.Holders, host)
 }
 
 // mayHoldMirror reports whether a host is in a state to take a new mirror.

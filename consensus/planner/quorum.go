@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // maxCopiesPerHost returns how many of an app's copies may share a host, so that the app keeps its quorum if that host
@@ -85,11 +86,11 @@ func (a *appPlan) hasQuorumWithout(n int) bool {
 	for _, c := range a.copies {
 		ready += countIf(c.ready && c.N != n)
 	}
-	return a.Spec.Quorum() > 0 && ready >= a.Spec.Quorum()
+	return spec.Quorum(a.Spec) > 0 && ready >= spec.Quorum(a.Spec)
 }
 
 func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
-	if a.Spec.Quorum() == 0 {
+	if spec.Quorum(a.Spec) == 0 {
 		return nil
 	}
 	st := &topology.QuorumStatus{MinReady: a.minReady}

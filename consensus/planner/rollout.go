@@ -9,6 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // isChanging reports whether a change that a user requested is still under way. Every apply and every restart of an app
@@ -150,9 +152,9 @@ func (a *appPlan) failureReason(c *copyPlan) string {
 }
 
 // deadlineSettingName returns the name of the setting with which a user raises the app's update deadline.
-func deadlineSettingName(spec intent.App) string {
-	if spec.HasHealthcheck() {
-		return intent.StartPeriodKey
+func deadlineSettingName(app intent.App) string {
+	if spec.HasHealthcheck(app) {
+		return syntax.StartPeriodKey
 	}
 	return "update.deadline"
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Surge copies are copies beyond an app's count. In a rolling update they start before a
@@ -129,7 +130,7 @@ func (p *surgePlanner) addMissingCopies(a *appPlan) {
 func (a *appPlan) wantedSurgeCopies() int {
 	// Use no surge copies for an app that does its work and then exits. An extra copy would repeat that work, and there is
 	// no traffic to keep serving.
-	if a.Spec.MayEnd() && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done || c.Ended != nil }) {
+	if spec.MayEnd(a.Spec) && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done || c.Ended != nil }) {
 		return 0
 	}
 

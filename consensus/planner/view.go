@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Thresholds for decisions. The caller measures the times, and passes them in Observations.
@@ -138,7 +139,7 @@ type hostFit struct {
 // fit evaluates the app's placement requirements and preferences for a host. It caches the result per set of labels, because
 // evaluation dominates the cost in a large mesh.
 func (a *appPlan) fit(h *hostPlan) *hostFit {
-	if a.unnamedHostFit != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
+	if a.unnamedHostFit != nil && !slices.Contains(spec.NamedHosts(a.Spec.Place), h.Name) {
 		return a.unnamedHostFit
 	}
 	if h.Worker && a.workerFit != nil {
@@ -250,7 +251,7 @@ func (v *meshView) newAppPlan(e *state.AppEntry) *appPlan {
 	if a.want > 0 || e.Spec.PerHost {
 		a.minReady = e.Spec.Update.MinReady
 	}
-	if rule := e.Spec.Place.HostRule(); rule != "" {
+	if rule := spec.HostRule(e.Spec.Place); rule != "" {
 		a.unnamedHostFit = &hostFit{refused: rule}
 	}
 	if e.BarredFromWorkers(v.state) {

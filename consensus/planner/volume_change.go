@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // VolumesDetachedByApply returns the non-empty volumes whose files the apps would no longer see after the given declarations are
@@ -23,7 +24,7 @@ func VolumesDetachedByApply(s *state.State, decls intent.Intents) (list []topolo
 
 // VolumesDetachedBySpec returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec.
 func VolumesDetachedBySpec(a state.App, newSpec intent.App) (list []topology.PartedVolume) {
-	dirs := newSpec.VolumeDirs()
+	dirs := spec.VolumeDirs(newSpec)
 	_, hasFirst := a.DataLocation(0)
 	for _, name := range nonEmptyVolumes(a) {
 		detached := topology.PartedVolume{App: newSpec.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
@@ -80,7 +81,7 @@ func pathsHiddenByNewVolumes(existing topology.PartedVolume, oldSpec, newSpec in
 // rollback, because the old version never needed them.
 func filesLeftByRollbackText(a state.App) string {
 	var left []string
-	for _, p := range VolumesDetachedBySpec(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
+	for _, p := range VolumesDetachedBySpec(a, spec.WithVolumesOf(a.Spec, a.Versions[a.Stable])) {
 		for _, h := range a.Homes {
 			if dir := a.Spec.VolumeDir(p.Volume); p.MovedTo == "" && p.CoveredBy == "" && h.Checkpoint.Filled.Has(dir) {
 				left = append(left, fmt.Sprintf("apps/%s/%d/%s on %s", p.App, h.N, dir, h.Host))

@@ -6,13 +6,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // withdrawTrafficFromNextCopies speeds up a rollout by draining connections from the next old copies ahead of time. They
 // drain while the current batch is still becoming healthy, instead of afterwards. Enough copies keep serving for the app's
 // update strategy, and at least one of them is healthy.
 func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
-	delay := a.Spec.StopDelay().Std()
+	delay := spec.StopDelay(a.Spec).Std()
 	if delay == 0 || !a.mayWithdrawTrafficEarly() {
 		return
 	}

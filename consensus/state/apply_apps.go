@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // appEditor declares, deletes, stops, starts and restarts apps.
@@ -154,7 +155,7 @@ func checkPutIntents(c PutIntents) *topology.Rejected {
 
 	seen := map[string]bool{}
 	for _, spec := range c.Intents.Apps {
-		if err := intent.CheckName(spec.Name); err != nil {
+		if err := syntax.CheckName(spec.Name); err != nil {
 			return reject(topology.RejectInvalid, "apply app: %v", err)
 		}
 		if seen[spec.Name] {

@@ -2,8 +2,8 @@ package state
 
 import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // hostEditor enrols, removes and drains hosts.
@@ -16,7 +16,7 @@ type hostEditor struct {
 }
 
 func (ed *hostEditor) enrol(c EnrolHost) *topology.Rejected {
-	if err := intent.CheckName(c.Name); err != nil {
+	if err := syntax.CheckName(c.Name); err != nil {
 		return reject(topology.RejectInvalid, "enrol host: %v", err)
 	}
 	if c.ID == "" || len(c.ID) > MaxID {

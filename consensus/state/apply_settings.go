@@ -2,7 +2,7 @@ package state
 
 import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // settingsEditor applies the commands that create the mesh or change its settings.
@@ -20,7 +20,7 @@ func (ed *settingsEditor) initializeMesh(c InitializeMesh) *topology.Rejected {
 	case len(c.CACert) > maxKeyBytes || len(c.CAKey) > maxKeyBytes || len(c.GossipKey) > maxKeyBytes:
 		return reject(topology.RejectLimit, "found mesh %q: a key has more than %d bytes", c.Name, maxKeyBytes)
 	}
-	if err := intent.CheckName(c.Name); err != nil {
+	if err := syntax.CheckName(c.Name); err != nil {
 		return reject(topology.RejectInvalid, "found mesh: %v", err)
 	}
 	ed.state.era, ed.state.meshID, ed.state.meshName = 1, c.MeshID, c.Name
@@ -48,7 +48,7 @@ func (ed *settingsEditor) raiseMeshLevel(c RaiseFeatureLevel) *topology.Rejected
 
 func (ed *settingsEditor) thaw(c Thaw) *topology.Rejected {
 	if c.By != "" {
-		if err := intent.CheckName(c.By); err != nil {
+		if err := syntax.CheckName(c.By); err != nil {
 			return reject(topology.RejectInvalid, "thaw: %v", err)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // signingEditor changes the signing policy and stores signatures.
@@ -124,7 +124,7 @@ func (p *SigningPolicy) setRequired(required bool) *topology.Rejected {
 }
 
 func (p *SigningPolicy) addTrustedKey(k SigningKey) *topology.Rejected {
-	if err := intent.CheckName(k.Name); err != nil {
+	if err := syntax.CheckName(k.Name); err != nil {
 		return reject(topology.RejectInvalid, "trust key: %v", err)
 	}
 	if k.Key == "" || len(k.Key) > maxSigningKey {

@@ -6,6 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Assignment is a copy that a host should run: its placement, the specification of its version, and its data.
@@ -300,7 +301,7 @@ func (a App) specForHost(version string) intent.App {
 // from the given version.
 func (a App) specAtVersion(version string) intent.App {
 	versioned := a.Versions[version]
-	spec := a.Spec.WithVolumesOf(versioned).WithPortsOf(versioned)
+	spec := spec.WithVolumesOf(a.Spec, versioned).WithPortsOf(versioned)
 	spec.Run, spec.Resources, spec.Checks, spec.Secrets = versioned.Run, versioned.Resources, versioned.Checks, versioned.Secrets
 	spec.Files, spec.Mounts, spec.Restart.On = versioned.Files, versioned.Mounts, versioned.Restart.On
 	return spec

@@ -9,6 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MaxBackupTargets limits the backup targets of a mesh.
@@ -59,7 +61,7 @@ func (t BackupTarget) Chore(kind topology.ChoreKind) (_ Chore, schedule string, 
 // leader has tried the current location and credentials once. In meshes below LineageLevel, backups to a local
 // directory do not wait, because hosts initialise it themselves under a lock.
 func (t BackupTarget) awaitsRepositoryInit(meshLevel uint) bool {
-	return (!t.Spec.Local() || meshLevel >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
+	return (!spec.IsLocalTarget(t.Spec) || meshLevel >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
 
 // DeleteTarget removes a target that no app uses. The repository stays as it is.
@@ -121,7 +123,7 @@ func (s *State) backupTargetSettings(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
 	o := TargetOrder{Spec: t.Spec, Opening: t.awaitsRepositoryInit(s.level), RepositoryID: t.RepositoryID}
 	o.Opened = t.RepositoryID != "" || t.Existed || t.Check.Done != 0 || t.Mesh.Done != 0
-	for _, secret := range t.Spec.SecretNames() {
+	for _, secret := range spec.SecretsOfTarget(t.Spec) {
 		x, _ := s.secrets.Get(secret)
 		v, _ := x.Value(x.Current)
 		o.Secrets = append(o.Secrets, SecretRef{secret, v.Version, v.ID})
@@ -132,7 +134,7 @@ func (s *State) backupTargetSettings(name string) (TargetOrder, bool) {
 // TargetsUsing returns the names of the backup targets that use a secret.
 func TargetsUsing(s *State, secret string) (names []string) {
 	for t := range radix.Values(s.targets) {
-		if slices.Contains(t.Spec.SecretNames(), secret) {
+		if slices.Contains(spec.SecretsOfTarget(t.Spec), secret) {
 			names = append(names, t.Spec.Name)
 		}
 	}
@@ -201,36 +203,36 @@ func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *topology.Rej
 
 // putTarget creates or updates one backup target; an unchanged target is a no-op. The seenNames map collects the names
 // within one command, so that duplicates are rejected.
-func (ed *backupTargetEditor) putTarget(spec intent.BackupTarget, setName string, seenNames map[string]bool) *topology.Rejected {
-	if err := intent.CheckName(spec.Name); err != nil {
+func (ed *backupTargetEditor) putTarget(app intent.BackupTarget, setName string, seenNames map[string]bool) *topology.Rejected {
+	if err := syntax.CheckName(app.Name); err != nil {
 		return reject(topology.RejectInvalid, "declare backup target: %v", err)
 	}
-	if seenNames[spec.Name] {
-		return reject(topology.RejectInvalid, "declare backup target %s: it is declared twice", spec.Name)
+	if seenNames[app.Name] {
+		return reject(topology.RejectInvalid, "declare backup target %s: it is declared twice", app.Name)
 	}
-	seenNames[spec.Name] = true
-	for _, name := range spec.SecretNames() {
+	seenNames[app.Name] = true
+	for _, name := range spec.SecretsOfTarget(app) {
 		if _, ok := ed.state.secrets.Get(name); !ok {
-			return reject(topology.RejectUnknown, "declare backup target %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(name))
+			return reject(topology.RejectUnknown, "declare backup target %s: there is no secret %q; run ganglion secret set %[2]s", app.Name, Clip(name))
 		}
 	}
 
-	old, existed := ed.state.BackupTarget(spec.Name)
+	old, existed := ed.state.BackupTarget(app.Name)
 	next := old
 	if setName != "" {
 		next.Set = setName
 	}
-	same := existed && sameEncoding(old.Spec, spec)
+	same := existed && sameEncoding(old.Spec, app)
 	if same && next.Set == old.Set {
 		return nil
 	}
 
-	next.Spec, next.Modified = spec, ed.tx.index
-	fresh, moved := Chore{Since: ed.tx.proposedAtMS / 1000}, !existed || old.Spec.Repository != spec.Repository
+	next.Spec, next.Modified = app, ed.tx.index
+	fresh, moved := Chore{Since: ed.tx.proposedAtMS / 1000}, !existed || old.Spec.Repository != app.Repository
 	if moved {
 		next.Check, next.RepositoryID, next.Existed = fresh, "", false
 	}
-	if spec.Mesh == nil {
+	if app.Mesh == nil {
 		next.Mesh = Chore{}
 	} else if moved || old.Spec.Mesh == nil {
 		next.Mesh = fresh
@@ -357,7 +359,7 @@ func (ss stateSnapshot) checkBackupTargets(s *State) error {
 		return errors.New("two backup targets have the same name")
 	}
 	for _, t := range ss.BackupTargets {
-		if err := intent.CheckName(t.Spec.Name); err != nil {
+		if err := syntax.CheckName(t.Spec.Name); err != nil {
 			return fmt.Errorf("backup target: %w", err)
 		}
 	}

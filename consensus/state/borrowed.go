@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Borrowed describes a volume that a copy mounts but another copy owns. The owner is always copy 0 of some app. There are
@@ -43,14 +44,14 @@ func (s *State) volumesOwnedByOtherCopies(assignment Assignment) (list []Borrowe
 		}
 
 		lender, _ := s.App(app)
-		spec := lender.Spec
+		declared := lender.Spec
 		if app == assignment.Placement.App {
-			spec = assignment.Spec
+			declared = assignment.Spec
 		}
-		b := Borrowed{Volume: name, Lender: topology.CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
-		if h, ok := lender.DataLocation(0); ok && h.IsOn(host) && lender.Set == borrower.Set && spec.Volumes[volume].Shared {
-			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
-			lent := spec.Volumes[volume]
+		b := Borrowed{Volume: name, Lender: topology.CopyKey{App: app}, Dir: declared.VolumeDir(volume)}
+		if h, ok := lender.DataLocation(0); ok && h.IsOn(host) && lender.Set == borrower.Set && declared.Volumes[volume].Shared {
+			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs(declared)
+			lent := declared.Volumes[volume]
 			b.Source, b.Owner, b.Mode = lent.Source, lent.Owner, lent.Mode
 		}
 		list = append(list, b)

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // The names of the secrets that the mesh keeps for itself. They contain a slash, which the name of a user's secret
@@ -150,7 +151,7 @@ func addRouteSecretUses(s *State, uses map[string][]SecretUse) {
 
 // DNSHookUsesSecret reports whether the DNS hook of the ingress uses a secret.
 func DNSHookUsesSecret(s *State, secret string) bool {
-	return s.ingress != nil && slices.Contains(s.ingress.Spec.SecretNames(), secret)
+	return s.ingress != nil && slices.Contains(spec.SecretsOfIngress(s.ingress.Spec), secret)
 }
 
 // servedSecrets returns the secrets of all certificates that the ingress serves, without duplicates. User-supplied

@@ -127,7 +127,7 @@ type PutIntents struct {
 	Refers bool `json:"refers,omitempty"`
 	// Each flag below says that the command uses syntax which older releases cannot parse. The command is then allowed only
 	// once the mesh has reached the level that introduced this syntax.
-	Literal bool `json:"literal,omitempty"` // the escape sequence intent.LiteralOpen is used
+	Literal bool `json:"literal,omitempty"` // the escape sequence syntax.LiteralOpen is used
 	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.UsesExtendedSyntax
 	Labels  bool `json:"labels,omitempty"`  // a placement expression uses the syntax labels["name"]
 	Bodies  bool `json:"bodies,omitempty"`  // an action of a reflex has a request body; see intent.Reflex.HasBody

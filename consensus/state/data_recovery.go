@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Source says what a copy's data is restored from: a mirror, a backup, or an old data directory that a host has kept. A
@@ -59,7 +59,7 @@ func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *topol
 	case !ok:
 		return reject(topology.RejectUnknown, "recover copy %s: it has no volume, or was never placed (ganglion status %s)", key, c.App)
 	case c.Empty || c.Restore || (source.Holder.ID == 0 && !IsValidRetainedDataID(source.Kept)) == (source.Snapshot == "") || len(source.Snapshot) > MaxID ||
-		len(source.Dump) > MaxID || len(source.Undoes) > MaxReason || source.Target != "" && intent.CheckName(source.Target) != nil:
+		len(source.Dump) > MaxID || len(source.Undoes) > MaxReason || source.Target != "" && syntax.CheckName(source.Target) != nil:
 		return reject(topology.RejectInvalid, "recover copy %s: the data must come from one mirror or one backup", key)
 	case !ed.state.hasRecoverySource(h, source):
 		return reject(topology.RejectConflict, "recover copy %s: host %q no longer holds its mirror; try again", key, Clip(source.Holder.Host))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // declaredResource is a stored intent of any kind.
@@ -173,7 +174,7 @@ func (s *State) intentsMatching(wanted func(declaredResource) bool) (intents int
 func checkNames[T any](kind string, list []T, name func(T) string) *topology.Rejected {
 	seen := map[string]bool{}
 	for _, spec := range list {
-		if err := intent.CheckName(name(spec)); err != nil {
+		if err := syntax.CheckName(name(spec)); err != nil {
 			return reject(topology.RejectInvalid, "apply %s: %v", kind, err)
 		}
 		if seen[name(spec)] {

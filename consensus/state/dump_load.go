@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Load identifies a database dump to load into a replicated app (peers = true). The dump is loaded into one running
@@ -40,7 +40,7 @@ func (s *State) RunningDumpImport(app string) (OneOff, bool) {
 func (s *State) checkCanLoadDump(task OneOff, app App, host Host) *topology.Rejected {
 	other, busy := s.RunningDumpImport(task.App)
 	switch p, _ := s.Placement(task.copyKey()); {
-	case app.Spec.DumpPort() == "" || len(task.Load.Snapshot) > MaxID || intent.CheckName(task.Load.Target) != nil:
+	case app.Spec.DumpPort() == "" || len(task.Load.Snapshot) > MaxID || syntax.CheckName(task.Load.Target) != nil:
 		return reject(topology.RejectInvalid, "restore %s: the app has no peers with one dump", task.App)
 	case busy && other.ID != task.ID:
 		return reject(topology.RejectConflict, "restore %s: %s loads a dump already; wait for it, or end it with ganglion restart %[2]s", task.App, other.copyKey())

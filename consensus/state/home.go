@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Home records which host has the volume data of a copy. The copy runs on no other host. The home is set when the copy
@@ -216,34 +217,34 @@ func (ed *homeEditor) setHomes(e *AppEntry, locations []Home) {
 // or adding or removing its mount path, changes its directory on disk, and the files do not follow. From mesh level
 // LineageLevel on, renaming a volume that has a mount path is allowed. It counts as deleting the old volume, which the user
 // must confirm.
-func (ed *homeEditor) checkSpecKeepsVolumeData(spec intent.App) *topology.Rejected {
-	e, ok := ed.state.apps.Get([]byte(spec.Name))
+func (ed *homeEditor) checkSpecKeepsVolumeData(app intent.App) *topology.Rejected {
+	e, ok := ed.state.apps.Get([]byte(app.Name))
 	if !ok || len(e.Homes) == 0 {
 		return nil
 	}
 
-	if spec.HasPeers() && !e.Spec.HasPeers() && spec.KeepsData() {
-		for _, h := range e.Homes[:min(len(e.Homes), spec.Copies())] {
-			if h.N >= spec.Copies() {
+	if app.HasPeers() && !e.Spec.HasPeers() && app.KeepsData() {
+		for _, h := range e.Homes[:min(len(e.Homes), app.Copies())] {
+			if h.N >= app.Copies() {
 				return reject(topology.RejectInvalid, "apply app %s: peers have the numbers 0 to %d, so the data of %s would be left; set count to at least %d",
-					spec.Name, spec.Copies()-1, topology.CopyKey{spec.Name, h.N}, h.N+1)
+					app.Name, app.Copies()-1, topology.CopyKey{app.Name, h.N}, h.N+1)
 			}
 		}
 	}
 
-	before, after := e.Spec.VolumeDirs(), spec.VolumeDirs()
+	before, after := spec.VolumeDirs(e.Spec), spec.VolumeDirs(app)
 	for _, old := range e.Spec.OwnVolumes() {
 		dir := e.Spec.VolumeDir(old)
 		// Protect only volumes that can hold data: those of the stable version, and those in which files were seen. Users
 		// can then still fix a volume that was misconfigured from the start.
-		used := e.Stable != "" && slices.Contains(e.specForHost(e.Stable).VolumeDirs(), dir) ||
+		used := e.Stable != "" && slices.Contains(spec.VolumeDirs(e.specForHost(e.Stable)), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
 		removable := ed.state.level >= LineageLevel && e.Spec.Volumes[old].Path != ""
-		for _, name := range spec.OwnVolumes() {
-			replaces := name == old || !removable && !slices.Contains(after, dir) && spec.Volumes[old].From == ""
-			if used && replaces && !slices.Contains(before, spec.VolumeDir(name)) {
+		for _, name := range app.OwnVolumes() {
+			replaces := name == old || !removable && !slices.Contains(after, dir) && app.Volumes[old].From == ""
+			if used && replaces && !slices.Contains(before, app.VolumeDir(name)) {
 				return reject(topology.RejectInvalid, "apply app %s: volume %q would start empty, because data does not follow a new name or an added or removed path; "+
-					"keep volume %q as it is, or add a second volume, copy the files with ganglion exec, and then remove the first", spec.Name, name, old)
+					"keep volume %q as it is, or add a second volume, copy the files with ganglion exec, and then remove the first", app.Name, name, old)
 			}
 		}
 	}

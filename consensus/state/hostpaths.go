@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // HostPaths is the agent setting host_paths: the host directories at and below which copies may mount. An entry that
@@ -196,7 +197,7 @@ func PathsOf(app intent.App) (paths []string) {
 		paths = append(paths, m.Host)
 	}
 	for _, device := range app.Run.Devices {
-		path, _ := intent.SplitDevice(device)
+		path, _ := syntax.SplitDevice(device)
 		paths = append(paths, path)
 	}
 	slices.Sort(paths)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // ImageLevel is the level that a mesh must have reached to run container images.
@@ -63,7 +65,7 @@ func (n NamedImage) Packages() []Package {
 }
 
 func (n NamedImage) isValid() bool {
-	return intent.IsImageName(n.Name) && isDigest(n.Digest) && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
+	return syntax.IsImageName(n.Name) && isDigest(n.Digest) && len(n.Layers) > 0 && syntax.ValidLayers(n.Layers)
 }
 
 // validateNamedImages verifies the named images of a snapshot.
@@ -77,7 +79,7 @@ func (im ImagePolicyAndCatalog) validateNamedImages() error {
 }
 
 func layerPackages(layers map[string][]string) (list []Package) {
-	for _, digest := range intent.ImageLayers(layers) {
+	for _, digest := range spec.ImageLayers(layers) {
 		list = append(list, Package{Artifact: digest, Kind: PackageLayer})
 	}
 	return list
@@ -85,7 +87,7 @@ func layerPackages(layers map[string][]string) (list []Package) {
 
 // Forbidden returns why the image_root setting forbids the given run block, or "" if it is allowed.
 func (im ImagePolicyAndCatalog) Forbidden(run intent.Run) string {
-	switch field := run.RootField(); {
+	switch field := spec.RootField(run); {
 	case !im.RootOff || field == "":
 		return ""
 	case field == "run.user":

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // MaxRoutes limits the routes of a mesh.
@@ -128,7 +129,7 @@ func (ingress *Ingress) runsOn(h *Host) bool {
 	if h.Worker {
 		return ingress.listsHost(h.Name)
 	}
-	return ingress == nil || ingress.Spec.RunsOn(h.Name)
+	return ingress == nil || spec.IngressRunsOn(ingress.Spec, h.Name)
 }
 
 func (ingress *Ingress) listsHost(host string) bool {

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // ingressEditor stores the ingress, and keeps the routes of all apps consistent with it.
@@ -92,15 +93,15 @@ func checkIngress(s *State) *topology.Rejected {
 		return reject(topology.RejectLimit, "apply: the mesh would have %d routes, the limit is %d", len(s.routes), MaxRoutes)
 	}
 
-	spec := IngressOf(s)
-	for _, name := range spec.SecretNames() {
+	app := IngressOf(s)
+	for _, name := range spec.SecretsOfIngress(app) {
 		if _, ok := s.secrets.Get(name); !ok {
 			return reject(topology.RejectUnknown, "declare ingress: its DNS hook needs the secret %q, and there is none; run ganglion secret set %[1]s", Clip(name))
 		}
 	}
 
 	for i, r := range s.routes {
-		if why := checkCertificateObtainable(s, spec, r); why != nil {
+		if why := checkCertificateObtainable(s, app, r); why != nil {
 			return why
 		}
 		if i == 0 || s.routes[i-1].Name != r.Name {

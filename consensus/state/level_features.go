@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Feature is an addition to the commands or the state since the first release.
@@ -279,7 +280,7 @@ var features = []Feature{
 	{
 		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, nameInHostError: "addresses of copies",
 		usedBy: func(a intent.App) bool {
-			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r intent.Reference) bool { return ServiceOf(r) != r.App })
+			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r syntax.Reference) bool { return ServiceOf(r) != r.App })
 		},
 	},
 	{

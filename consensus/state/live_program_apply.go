@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // PutProgram is the command that installs or replaces a live program. The program starts
@@ -103,20 +104,20 @@ func (ed *liveProgramEditor) adoptDeclaration(key, programName string) {
 
 // check checks the invariants of a stored program.
 func (p ProgramSpec) check() *topology.Rejected {
-	if err := intent.CheckName(p.Set); err != nil {
+	if err := syntax.CheckName(p.Set); err != nil {
 		return reject(topology.RejectInvalid, "apply live program: set: %v", err)
 	}
 	if l := p.Limits; l.Changes < 1 || l.LowerAfter < 1 || l.MaxRemoved < 1 {
 		return reject(topology.RejectInvalid, "apply live program %s: one of its limits is not positive", p.Set)
 	}
 	badPin := func(pin topology.Pin) bool {
-		return len(pin.Source) > 2*intent.MaxText || !intent.ValidLayers(pin.Layers)
+		return len(pin.Source) > 2*syntax.MaxText || !syntax.ValidLayers(pin.Layers)
 	}
 	badDigest := func(p Package) bool { return !isDigest(packageDigest(p.Run())) }
-	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins ||
+	if n := len(p.Binaries); n == 0 || n > syntax.MaxPlatforms || len(p.Pins) > intent.MaxPins ||
 		slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
 		return reject(topology.RejectInvalid, "apply live program %s: it needs 1 to %d executables and at most %d pins, each with a digest",
-			p.Set, intent.MaxPlatforms, intent.MaxPins)
+			p.Set, syntax.MaxPlatforms, intent.MaxPins)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Holder is a host that keeps a mirror of a copy's data. The first holder of a copy also makes the
@@ -119,7 +120,7 @@ func (a App) mirrorAssignments() (list []MirrorOrder) {
 		return nil
 	}
 
-	volumes := a.Spec.VolumeDirs()
+	volumes := spec.VolumeDirs(a.Spec)
 	for _, h := range a.Homes {
 		key := topology.CopyKey{a.Spec.Name, h.N}
 		if backup.AtHome() {

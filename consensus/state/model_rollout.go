@@ -6,6 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // MaxHistory is the number of versions of an app that are kept for rollbacks.
@@ -66,12 +67,12 @@ func (a App) canShareVolumesWithSurge() bool {
 // assumed when a new version starts on data that the stable version wrote. It returns false if the copy only reloads its
 // configuration, or if only secrets have changed.
 func (a App) MayRunDataMigration(p Placement) bool {
-	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !a.Spec.WritesData() {
+	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !spec.WritesData(a.Spec) {
 		return false
 	}
 	stable, next := a.specAtVersion(a.Stable), a.specAtVersion(p.Version)
 	next.Secrets = stable.Secrets
-	return stable.WritesData() && next.WritesData() && !sameEncoding(stable, next)
+	return spec.WritesData(stable) && spec.WritesData(next) && !sameEncoding(stable, next)
 }
 
 // CapacityWaitStartIndexes returns the log indexes at which the unfinished rollouts began to wait for free capacity.

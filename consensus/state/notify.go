@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Limits on alert webhooks, which users declare with notify blocks.
@@ -76,7 +77,7 @@ func matchAnyNotify(Notify) bool { return true }
 // check verifies that the notify declarations read from a snapshot have valid names and are sorted.
 func (d notifyDeclarations) check() error {
 	for i, n := range d {
-		if err := intent.CheckName(n.Spec.Name); err != nil {
+		if err := syntax.CheckName(n.Spec.Name); err != nil {
 			return fmt.Errorf("notify: %w", err)
 		}
 		if i > 0 && d[i-1].Spec.Name >= n.Spec.Name {
@@ -201,7 +202,7 @@ func (ed notifyEditor) replaceDeclarations(list []Notify, shouldDelete func(Noti
 
 // put stores one declaration. Applying the same one again changes nothing.
 func (ed notifyEditor) put(spec intent.Notify, set string) *topology.Rejected {
-	if err := intent.CheckName(spec.Name); err != nil {
+	if err := syntax.CheckName(spec.Name); err != nil {
 		return reject(topology.RejectInvalid, "declare notify: %v", err)
 	}
 	for _, name := range []string{spec.URLSecret, spec.HeadersSecret} {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Package is the artifact of a kept version of an app. Hosts with copies of the app keep it
@@ -116,8 +117,8 @@ func RollbackOnlyPackages(s *State, obs Observations) []RollbackOnlyPackage {
 
 // DigestsOf returns the digests of all packages of a version: its program or image, the image's layers, and the sources
 // of its files and volumes.
-func DigestsOf(spec intent.App) []string {
-	return append(packagesNeedingSignature(spec), intent.ImageLayers(spec.Run.Layers)...)
+func DigestsOf(app intent.App) []string {
+	return append(packagesNeedingSignature(app), spec.ImageLayers(app.Run.Layers)...)
 }
 
 // packagesNeedingSignature returns the digests of the packages of a version that need a signature. Layers are omitted,

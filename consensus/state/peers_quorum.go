@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // EmptyCause tells a member of a clustered app, such as etcd, why its volumes are empty. The member can then choose between
@@ -54,7 +54,7 @@ func (a Assignment) WhyVolumesAreEmpty() EmptyCause {
 func (a App) BacksUpAnotherAppsData(location Home) bool {
 	b, _ := a.Spec.Backup()
 	return b.Dump != nil && location.Checkpoint.Filled == "" &&
-		slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
+		slices.ContainsFunc(a.Spec.References(), func(ref syntax.Reference) bool { return ref.App != a.Spec.Name })
 }
 
 // HistoryIDForDumps returns the id under which the dumps of a clustered database (peers = true) are filed in the backup repository.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // PrivilegedSetting describes a setting that gives an app privileged access to its host, such as a host mount or an added
@@ -72,7 +73,7 @@ func privilegesOfContainer(app intent.App) (settings []PrivilegedSetting) {
 	add(run.HostNetwork(), "run.network", "puts an image on the hosts' network", `write network = "own"`)
 	add(run.PID == intent.PIDHost, "run.pid", "shows the processes of the hosts", "")
 	add(run.Seccomp == intent.SeccompUnconfined, "run.seccomp", "turns the filter of system calls off", "")
-	add(intent.RaisesPriority(run.Ulimits), "run.ulimits", "raises the priority of its processes", "remove nice and rtprio")
+	add(syntax.RaisesPriority(run.Ulimits), "run.ulimits", "raises the priority of its processes", "remove nice and rtprio")
 	for _, mountPoint := range sortedKeys(app.Mounts) {
 		m := app.Mounts[mountPoint]
 		add(!slices.Contains(HostPaths{}.WithDefaults(), JoinHostPath(m.Host, m.ReadOnly)),

@@ -9,10 +9,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // FillInComputedFields fills in the fields of c that must be computed once, before the command enters the log. Voters of different
@@ -42,7 +44,7 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
 		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
-		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, intent.Reflex.Cordons)
+		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, spec.Cordons)
 		put.RuleForms = put.RuleForms || slices.ContainsFunc(spec.Reflexes, needsBatchLevel)
 		put.RunsOnce = put.RunsOnce || spec.RunsOnce()
 		backup, _ := spec.Backup()
@@ -51,7 +53,7 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
 	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, conditionUsesSizeOrRequests)
-	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.Cordons)
+	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, spec.Cordons)
 	put.RuleForms = put.RuleForms || slices.ContainsFunc(put.Intents.Reflexes, needsBatchLevel) ||
 		slices.ContainsFunc(put.Intents.Senses, func(s intent.Sense) bool { return slices.ContainsFunc(s.Command, isScript) })
 	return put
@@ -75,9 +77,9 @@ func needsBatchLevel(r intent.Reflex) bool {
 	return len(expr.NamedSenses(conditions)) > 0 || variableOfBatchLevel().MatchString(conditions) || r.For > 0 && senseCounter().MatchString(r.When)
 }
 
-// isScript reports whether a word of a command has several lines, a tab or intent.LiteralOpen.
+// isScript reports whether a word of a command has several lines, a tab or syntax.LiteralOpen.
 func isScript(word string) bool {
-	return strings.ContainsAny(word, "\n\t") || strings.Contains(word, intent.LiteralOpen)
+	return strings.ContainsAny(word, "\n\t") || strings.Contains(word, syntax.LiteralOpen)
 }
 
 // conditionUsesSizeOrRequests reports whether a rule's conditions use syntax that older releases lack: a size literal, or

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // quorumRecoveryMerger updates a state during a quorum recovery, from assignments that are newer than the surviving log.
@@ -319,32 +320,32 @@ func (m *quorumRecoveryMerger) adoptMirrors(survivingHost Survivor) {
 // rebuildAppFromMirror makes an app's spec match a mirror that was found on a surviving host. It adds the missing volumes and
 // the mirror settings, and returns the updated app. If the app does not exist, a stopped placeholder is created to protect
 // the data until a user applies the app again.
-func (m *quorumRecoveryMerger) rebuildAppFromMirror(spec intent.App, appExists bool, mirror MirrorOrder) App {
-	existingDirs := spec.VolumeDirs()
-	spec.Volumes = maps.Clone(spec.Volumes)
-	if spec.Volumes == nil {
-		spec.Volumes = map[string]intent.Volume{}
+func (m *quorumRecoveryMerger) rebuildAppFromMirror(declared intent.App, appExists bool, mirror MirrorOrder) App {
+	existingDirs := spec.VolumeDirs(declared)
+	declared.Volumes = maps.Clone(declared.Volumes)
+	if declared.Volumes == nil {
+		declared.Volumes = map[string]intent.Volume{}
 	}
 	for _, dir := range mirror.Volumes {
 		if name, hasPath := strings.CutPrefix(dir, "volumes/"); hasPath && !slices.Contains(existingDirs, dir) {
-			spec.Volumes[name] = intent.Volume{Path: "/" + dir}
+			declared.Volumes[name] = intent.Volume{Path: "/" + dir}
 		} else if !slices.Contains(existingDirs, dir) {
-			spec.Volumes[name] = intent.Volume{}
+			declared.Volumes[name] = intent.Volume{}
 		}
 	}
-	for name, v := range spec.Volumes { // order does not matter
+	for name, v := range declared.Volumes { // order does not matter
 		v.Mirror = &mirror.Mirror
-		spec.Volumes[name] = v
+		declared.Volumes[name] = v
 	}
 
 	if appExists {
-		m.apps.putApp(spec, PutIntents{})
-		m.recordAdoption(topology.AdoptedChange, spec.Name, "")
+		m.apps.putApp(declared, PutIntents{})
+		m.recordAdoption(topology.AdoptedChange, declared.Name, "")
 	} else {
-		spec.Name, spec.Run.Command = mirror.Copy.App, []string{"false"}
-		m.declarePlaceholderApp(spec, 0)
+		declared.Name, declared.Run.Command = mirror.Copy.App, []string{"false"}
+		m.declarePlaceholderApp(declared, 0)
 	}
-	app, _ := m.state.App(spec.Name)
+	app, _ := m.state.App(declared.Name)
 	return app
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // MaxRestore is the maximum size of one log entry of a restore, in bytes.
@@ -219,7 +220,7 @@ func (ed *restorer) restore(c Restore) *topology.Rejected {
 
 // checkSavedApp checks the invariants of a saved app.
 func checkSavedApp(a App) *topology.Rejected {
-	if err := intent.CheckName(a.Spec.Name); err != nil {
+	if err := syntax.CheckName(a.Spec.Name); err != nil {
 		return reject(topology.RejectInvalid, "restore app: %v", err)
 	}
 	if _, ok := a.Versions[a.Stable]; a.Stable != "" && !ok {

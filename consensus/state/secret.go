@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Limits of secrets.
@@ -104,7 +105,7 @@ func (secret Secret) Previous() int {
 
 // check verifies the invariants of a secret.
 func (secret Secret) check() error {
-	if err := intent.CheckName(secret.Name); err != nil && !IsInternalSecret(secret.Name) {
+	if err := syntax.CheckName(secret.Name); err != nil && !IsInternalSecret(secret.Name) {
 		return err
 	}
 	last := 0

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // PutSecret is the command that sets a secret's current value. It also starts a rollout of each listed app, so that the app
@@ -86,7 +87,7 @@ type secretEditor struct {
 }
 
 func (ed *secretEditor) put(c PutSecret) *topology.Rejected {
-	if err := intent.CheckName(c.Name); err != nil {
+	if err := syntax.CheckName(c.Name); err != nil {
 		return reject(topology.RejectInvalid, "set secret %q: %v", Clip(c.Name), err)
 	}
 	next, _ := ed.state.secrets.Get(c.Name)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // PeerService returns the name under which a single copy's service address is stored, such as "db.0". It cannot collide with
@@ -34,7 +35,7 @@ func PeerServices(spec intent.App) (names []string) {
 }
 
 // ServiceOf returns the name of the Service that a reference points to: that of an app, or of one of its copies.
-func ServiceOf(ref intent.Reference) string {
+func ServiceOf(ref syntax.Reference) string {
 	if number, _ := ref.Split(); number != "" {
 		return ref.App + "." + number
 	}

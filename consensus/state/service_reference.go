@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // CheckDependencies validates new declarations against the rest of the mesh. Every app and port that they refer to, or list
@@ -41,16 +42,16 @@ func CheckDependencies(s *State, put PutIntents) *topology.Rejected {
 func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(spec.References()) > 0 }
 
 // MissingDependencyWarnings returns a warning for each app or port that spec depends on and that is no longer declared.
-func MissingDependencyWarnings(s *State, spec intent.App) (out []string) {
-	for _, ref := range spec.References() {
+func MissingDependencyWarnings(s *State, app intent.App) (out []string) {
+	for _, ref := range app.References() {
 		other, _ := s.App(ref.App)
 		if !other.Spec.Provides(ref) {
-			out = append(out, fmt.Sprintf("%s refers to %v, which is no longer declared; connections to it are refused", spec.Name, ref))
+			out = append(out, fmt.Sprintf("%s refers to %v, which is no longer declared; connections to it are refused", app.Name, ref))
 		}
 	}
-	for _, name := range spec.After {
+	for _, name := range app.After {
 		if _, ok := s.App(name); !ok {
-			out = append(out, fmt.Sprintf("%s starts after %s, which is no longer declared; new copies wait %v for it", spec.Name, name, spec.AfterLimit()))
+			out = append(out, fmt.Sprintf("%s starts after %s, which is no longer declared; new copies wait %v for it", app.Name, name, spec.AfterLimit(app)))
 		}
 	}
 	return out

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // checkInvariants verifies the invariants of a state that has just been built from this snapshot.
@@ -19,23 +20,23 @@ func (ss stateSnapshot) checkInvariants(s *State) error {
 	}
 
 	for _, h := range ss.Hosts {
-		if err := intent.CheckName(h.Host.Name); err != nil {
+		if err := syntax.CheckName(h.Host.Name); err != nil {
 			return fmt.Errorf("host: %w", err)
 		}
 	}
 	for _, r := range ss.Reflexes {
-		if err := intent.CheckName(r.Spec.Name); err != nil {
+		if err := syntax.CheckName(r.Spec.Name); err != nil {
 			return fmt.Errorf("reflex: %w", err)
 		}
 	}
 	for _, x := range ss.Senses {
-		if err := intent.CheckName(x.Spec.Name); err != nil {
+		if err := syntax.CheckName(x.Spec.Name); err != nil {
 			return fmt.Errorf("sense: %w", err)
 		}
 	}
 
 	for _, a := range ss.Apps {
-		if err := intent.CheckName(a.Spec.Name); err != nil {
+		if err := syntax.CheckName(a.Spec.Name); err != nil {
 			return fmt.Errorf("app: %w", err)
 		}
 		if _, ok := a.Versions[a.Version]; !ok {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Limits of one token.
@@ -144,7 +144,7 @@ func (t TokenTerms) Check() error {
 	}
 	names := slices.DeleteFunc([]string{t.Host, t.Operator, t.Rights.Set}, func(name string) bool { return name == "" })
 	for _, name := range append(names, t.Rights.Apps...) {
-		if err := intent.CheckName(name); err != nil {
+		if err := syntax.CheckName(name); err != nil {
 			return err
 		}
 	}

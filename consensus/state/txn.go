@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // txn builds the next state for one command and tracks what has changed. Its methods are the writes that several
@@ -81,7 +82,7 @@ func (t *txn) setApp(a App) {
 	if old != nil && t.state.level >= WriterLevel {
 		t.markChangedDataGuards(old.App, a)
 	}
-	if old == nil || t.state.level < LineageLevel || !old.Spec.WritesData() && !a.Spec.WritesData() {
+	if old == nil || t.state.level < LineageLevel || !spec.WritesData(old.Spec) && !spec.WritesData(a.Spec) {
 		return
 	}
 	for p := range entriesOfAppOrHost(t.state.copies, a.Spec.Name) {

@@ -7,12 +7,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // optsInOrOutOfWorkerHosts reports whether the app explicitly decides whether it runs on workers: it allows workers, names
 // its hosts, or has a requirement on LabelWorker. Other labels do not count, because a worker could claim any of them.
 func (e *AppEntry) optsInOrOutOfWorkerHosts() bool {
-	return e.Spec.Place.Workers || len(e.Spec.Place.NamedHosts()) > 0 || slices.ContainsFunc(e.ensureCompiled().require, func(r placementRule) bool {
+	return e.Spec.Place.Workers || len(spec.NamedHosts(e.Spec.Place)) > 0 || slices.ContainsFunc(e.ensureCompiled().require, func(r placementRule) bool {
 		return r.compiled != nil && slices.Contains(r.compiled.Labels(), LabelWorker)
 	})
 }

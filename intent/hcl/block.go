@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // block is one HCL block that is being decoded into a struct. The blocks within an app or a top-level reflex share
@@ -100,7 +100,7 @@ func (b *block) decodeSingleBlock(kind string, decode func(*block, hcl.Body)) {
 func (b *block) decodeBlocksByLabel(kind, field string, decode func(*block, hcl.Body)) {
 	seen := make(map[string]hcl.Range)
 	for _, raw := range b.children.OfType(kind) {
-		c := b.newChild(raw, b.fieldPath(field)+"."+intent.FieldKey(raw.Labels[0]))
+		c := b.newChild(raw, b.fieldPath(field)+"."+syntax.FieldKey(raw.Labels[0]))
 		claimName(b.sourceFile, seen, kind, c.name, c.label)
 		decode(c, raw.Body)
 	}

@@ -52,7 +52,7 @@ type sourceFile struct {
 	src            []byte
 	problems       []Problem
 	validateReflex Judge // validates reflexes; if nil, their conditions are not compiled
-	// checkPlaceholder overrides intent.CheckPlaceholder if it is not nil. It is set while a webhook's message template is
+	// checkPlaceholder overrides syntax.CheckPlaceholder if it is not nil. It is set while a webhook's message template is
 	// decoded, because such templates have their own placeholders.
 	checkPlaceholder func(name string) error
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // hook is a custom reader and writer for an attribute that needs more than its Go type implies. Both functions get the
@@ -90,7 +91,7 @@ var hooks = hookTable(
 		b.refuseEmpty("clients", r.Clients == "", "name a network, or leave it out to allow all clients")
 	}, func(s blockWriter, r intent.Route) { s.writeList("clients", strings.Fields(string(r.Clients))) }),
 	newAttributeHook("body", func(b *block, n *intent.Notify) {
-		b.checkPlaceholder = intent.CheckNotifyPlaceholder
+		b.checkPlaceholder = syntax.CheckNotifyPlaceholder
 		b.decodeString("body", &n.Body)
 		b.checkPlaceholder = nil
 	}, nil),

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // No message repeats a credential. Only the excerpt of the user's own file below it does.
@@ -40,7 +41,7 @@ func TestWebhookURLSelectsTheFormat(t *testing.T) {
 		"%hunter2":                                         "",
 	} {
 		u, err := n.Webhook(value)
-		if (err != nil) != (want == "") || err != nil && strings.Contains(err.Error(), "hunter2") || err == nil && n.FormatFor(u) != want {
+		if (err != nil) != (want == "") || err != nil && strings.Contains(err.Error(), "hunter2") || err == nil && spec.NotifyFormat(n, u) != want {
 			t.Errorf("%q: %v, %v", value, u, err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Print returns declarations as a file that Parse reads back unchanged. It omits default
@@ -235,7 +236,7 @@ func escapeLiteral(s string) []byte {
 
 func (s blockWriter) writeActions(r intent.Reflex) {
 	var steps []hclwrite.Tokens
-	for _, list := range r.ActLists() {
+	for _, list := range spec.ActLists(r) {
 		var calls []hclwrite.Tokens
 		for _, a := range list {
 			calls = append(calls, actionTokens(a))

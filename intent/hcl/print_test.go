@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // all declares something in every field there is.
@@ -535,14 +536,14 @@ func TestAnyStringSurvivesPrintingAndParsing(t *testing.T) {
 	piece := rapid.OneOf(rapid.String(), rapid.SampledFrom([]string{
 		"$", "%", "{", "}", "${", "%{", "$$", "\\", "\"", "\n", "${copy.n}", "${port.http}",
 		"${port.8080}", "${port.1e5}", "${port.a--b}", "${host.name}", "${port.9x}",
-		intent.LiteralOpen, "copy.n}", "${state.dir}",
+		syntax.LiteralOpen, "copy.n}", "${state.dir}",
 	}))
 	rapid.Check(t, func(t *rapid.T) {
 		s := cty.NormalizeString(strings.Join(rapid.SliceOf(piece).Draw(t, "pieces"), ""))
 		if strings.Contains(s, "\x00") {
 			t.Skip("refused in any form")
 		}
-		if _, err := intent.Placeholders(s); err != nil {
+		if _, err := syntax.Placeholders(s); err != nil {
 			t.Skip("refused in any form")
 		}
 		in := intent.Intents{Apps: []intent.App{{Name: "a", Run: intent.Run{Command: []string{"/a", s}, Env: map[string]string{"A": s}}}}}

@@ -82,7 +82,7 @@ type reference struct {
 
 func (r *reference) readSources() {
 	files, _ := filepath.Glob("../*.go")
-	for _, name := range files {
+	for _, name := range append(files, "../../internal/spec/syntax/limits.go", "../../internal/spec/syntax/image.go") {
 		file, err := goparser.ParseFile(token.NewFileSet(), name, nil, goparser.ParseComments)
 		if err != nil {
 			r.t.Fatal(err)

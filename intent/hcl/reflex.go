@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // positionalArgs maps an action to the names of the positional arguments that follow its target. An action that is not
@@ -56,7 +57,7 @@ func (b *block) decodeAction(e hclsyntax.Expression, path string) intent.Action 
 	act := intent.Action{Op: call.Name}
 	if ops := intent.ActionOps(); !slices.Contains(ops, act.Op) {
 		hint := "want one of " + strings.Join(ops, ", ")
-		if near := intent.Nearest(act.Op, ops); near != "" {
+		if near := syntax.Nearest(act.Op, ops); near != "" {
 			hint = "did you mean " + near + "?"
 		}
 		b.addf(call.NameRange, "%s is not an action; %s", act.Op, hint)
@@ -68,7 +69,7 @@ func (b *block) decodeAction(e hclsyntax.Expression, path string) intent.Action 
 	for i, arg := range call.Args {
 		if object, ok := arg.(*hclsyntax.ObjectConsExpr); ok && i == len(call.Args)-1 {
 			if act.Op == "webhook" {
-				b.checkPlaceholder = intent.CheckBodyPlaceholder
+				b.checkPlaceholder = syntax.CheckBodyPlaceholder
 			}
 			b.decodeNamedArgs(&act, object, path+".args")
 			b.checkPlaceholder = nil

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func parseCheck(kind, fields string) (intent.Intents, error) {
@@ -28,7 +29,7 @@ func TestHTTPCheckRequestFieldsAreParsed(t *testing.T) {
 		t.Error("one status code differs from a list of one, or makes no new version")
 	}
 	in, err := parseCheck("http", `headers = { X-Db = "${app.db.pg}" }`)
-	if err != nil || !slices.Equal(in.Apps[0].References(), []intent.Reference{{App: "db", Port: "pg"}}) {
+	if err != nil || !slices.Equal(in.Apps[0].References(), []syntax.Reference{{App: "db", Port: "pg"}}) {
 		t.Errorf("a reference in a header: %+v, %v", in, err)
 	}
 }

@@ -10,11 +10,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // joinTemplate joins the parts of a quoted string. Only placeholders may be interpolated, and they are kept as ${NAME}.
 func (f *sourceFile) joinTemplate(parts []hclsyntax.Expression) (string, bool) {
-	check := intent.CheckPlaceholder
+	check := syntax.CheckPlaceholder
 	if f.checkPlaceholder != nil {
 		check = f.checkPlaceholder
 	}
@@ -63,7 +64,7 @@ func (f *sourceFile) literalText(e *hclsyntax.LiteralValueExpr) string {
 // placeholderOpening matches "${", and the name and brace after it if there are any.
 var placeholderOpening = lazyregexp.New(`\$\{(?:[a-z0-9.-]+\})?`)
 
-// escape converts each "${" in the literal text of a string, which the file wrote as $${, to intent.LiteralOpen, so
+// escape converts each "${" in the literal text of a string, which the file wrote as $${, to syntax.LiteralOpen, so
 // that the host does not fill it in.
 func escape(text string) string {
 	return placeholderOpening().ReplaceAllStringFunc(text, func(match string) string {
@@ -78,16 +79,16 @@ func escape(text string) string {
 // There are two such cases. HCL cannot parse names such as port.8080x, so they can only be written escaped. And files
 // printed by older releases contain $${state.dir}.
 func mustExpandEvenIfEscaped(placeholder string) bool {
-	ref, _, ok := intent.ParseReference(placeholder)
+	ref, _, ok := syntax.ParseReference(placeholder)
 	if _, port := ref.Split(); ok && port[0] <= '9' {
 		return true // parsablePlaceholder would mistake the port in app.db.80.host for a copy number
 	}
-	return intent.CheckPlaceholder(placeholder) == nil && (placeholder == intent.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+placeholder+"}"))
+	return syntax.CheckPlaceholder(placeholder) == nil && (placeholder == syntax.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+placeholder+"}"))
 }
 
-// unescape turns each intent.LiteralOpen back into "${". It is used for text such as CEL expressions, in which placeholders
+// unescape turns each syntax.LiteralOpen back into "${". It is used for text such as CEL expressions, in which placeholders
 // are never expanded.
-func unescape(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
+func unescape(s string) string { return strings.ReplaceAll(s, syntax.LiteralOpen, "${") }
 
 // mapStrings returns a new list with the callback's result for each element.
 func mapStrings(list []string, transform func(string) string) (out []string) {
@@ -108,7 +109,7 @@ func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
 		return true
 	}
 	name, _, closed := bytes.Cut(f.src[tokens[0].Range.End.Byte:], []byte("}"))
-	err := intent.CheckPlaceholder(string(name))
+	err := syntax.CheckPlaceholder(string(name))
 	if !closed || err == nil {
 		return true // leave the error to the HCL parser
 	}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestEscapedPlaceholdersReachTheProgramLiterally(t *testing.T) {
@@ -21,11 +21,11 @@ func TestEscapedPlaceholdersReachTheProgramLiterally(t *testing.T) {
 			t.Errorf("%s: %v", written, err)
 			continue
 		}
-		got, err := intent.Expand(in.Apps[0].Run.Command[1], func(name string) (string, error) { return "<" + name + ">", nil })
+		got, err := syntax.Expand(in.Apps[0].Run.Command[1], func(name string) (string, error) { return "<" + name + ">", nil })
 		if err != nil || got != received {
 			t.Errorf("%s: the program receives %q, %v", written, got, err)
 		}
-		if text, err := Print(in); err != nil || strings.Contains(string(text), intent.LiteralOpen) {
+		if text, err := Print(in); err != nil || strings.Contains(string(text), syntax.LiteralOpen) {
 			t.Errorf("%s: printed as %s, %v", written, text, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // scalarText returns the text of a string (with its placeholders unfilled), a number or a boolean. It records a problem
@@ -234,7 +235,7 @@ func (b *block) decodeObject(object *hclsyntax.ObjectConsExpr, path string) map[
 			b.addf(item.KeyExpr.Range(), "%s is set twice", quoteForMessage(key))
 			continue
 		}
-		b.fieldRanges[path+"."+intent.FieldKey(key)] = item.KeyExpr.Range()
+		b.fieldRanges[path+"."+syntax.FieldKey(key)] = item.KeyExpr.Range()
 		if value, ok := b.scalarText(item.ValueExpr); ok {
 			out[key] = value
 		}
@@ -243,4 +244,4 @@ func (b *block) decodeObject(object *hclsyntax.ObjectConsExpr, path string) map[
 }
 
 // quoteForMessage quotes and shortens a piece of the file for a message.
-func quoteForMessage(s string) string { return `"` + intent.FieldKey(s) + `"` }
+func quoteForMessage(s string) string { return `"` + syntax.FieldKey(s) + `"` }

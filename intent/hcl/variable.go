@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // valueKind is the type of a variable, worded as messages show it.
@@ -157,7 +158,7 @@ func (vs *variables) rejectUndeclaredValues() error {
 }
 
 func undeclaredMessage(name string, known []string) string {
-	if near := intent.Nearest(name, known); near != "" {
+	if near := syntax.Nearest(name, known); near != "" {
 		return "no such variable is declared; did you mean " + quoteForMessage(near) + "?"
 	}
 	return "no such variable is declared; add variable " + quoteForMessage(name) + " {}"

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 const declaredVariables = `
@@ -99,7 +100,7 @@ func TestEachMisuseOfAVariableGivesOneSpecificError(t *testing.T) {
 
 // FuzzVariableStaysText: a program receives each value as it was given.
 func FuzzVariableStaysText(f *testing.F) {
-	for _, s := range []string{"${copy.n}", "${state.dir}", "$", "\"]\n}", intent.LiteralOpen, "%{if}", "true", "e\u0301", "${var.v}"} {
+	for _, s := range []string{"${copy.n}", "${state.dir}", "$", "\"]\n}", syntax.LiteralOpen, "%{if}", "true", "e\u0301", "${var.v}"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
@@ -112,7 +113,7 @@ func FuzzVariableStaysText(f *testing.F) {
 			return
 		}
 		for i, want := range []string{"a", value, value, value + "{state.dir}" + value + "<copy.n>"} {
-			if got, err := intent.Expand(in.Apps[0].Run.Command[i], func(name string) (string, error) { return "<" + name + ">", nil }); got != want {
+			if got, err := syntax.Expand(in.Apps[0].Run.Command[i], func(name string) (string, error) { return "<" + name + ">", nil }); got != want {
 				t.Errorf("got %q, %v; want %q", got, err, want)
 			}
 		}

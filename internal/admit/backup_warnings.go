@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // BackupWarnings returns warnings about the backups and backup targets in the given declarations, one line each.
@@ -21,7 +22,7 @@ func BackupWarnings(in intent.Intents, st *state.State, obs state.Observations) 
 		case oldMeshBackup == nil:
 		case t.Mesh == nil:
 			out = append(out, "backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")
-		case !t.Mesh.Keep.Covers(oldMeshBackup.Keep):
+		case !spec.KeepCovers(t.Mesh.Keep, oldMeshBackup.Keep):
 			out = append(out, shorterRetentionWarning("the mesh", t.Name))
 		}
 
@@ -31,7 +32,7 @@ func BackupWarnings(in intent.Intents, st *state.State, obs state.Observations) 
 		} else if old.Spec.Password != t.Password {
 			out = append(out, savePasswordElsewhereWarning(t), oldPasswordWarning(t))
 		}
-		if moved && t.Local() && len(st.Hosts()) > 1 {
+		if moved && spec.IsLocalTarget(t) && len(st.Hosts()) > 1 {
 			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, "+
 				"or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
 		}
@@ -66,7 +67,7 @@ func ProtectionWarnings(was, next intent.App) (out []string) {
 	case !had:
 	case !has:
 		out = append(out, fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))
-	case b.To == before.To && !b.Keep.Covers(before.Keep):
+	case b.To == before.To && !spec.KeepCovers(b.Keep, before.Keep):
 		out = append(out, shorterRetentionWarning(was.Name, b.To))
 	}
 	return out

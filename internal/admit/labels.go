@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // UnknownLabels returns a warning for each label that the given apps refer to, but that no host has. Such a label counts as
@@ -27,7 +28,7 @@ func UnknownLabels(in intent.Intents, obs state.Observations) (out []string) {
 			return
 		}
 		warned[label] = true
-		if near := intent.Nearest(label, known); near != "" {
+		if near := syntax.Nearest(label, known); near != "" {
 			otherwise = fmt.Sprintf("did you mean %q?", near)
 		}
 		out = append(out, fmt.Sprintf("%s: no host has the label %q, so it counts as empty; %s", path, label, otherwise))

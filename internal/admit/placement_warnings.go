@@ -6,6 +6,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // UnknownPlaces returns a warning for each unknown host or app that a place block names. A name is unknown if it exists
@@ -22,7 +24,7 @@ func UnknownPlaces(in intent.Intents, s *state.State) (out []string) {
 				known = append(known, h.Name)
 			}
 			hint := "ganglion hosts lists them"
-			if near := intent.Nearest(name, known); near != "" {
+			if near := syntax.Nearest(name, known); near != "" {
 				hint = fmt.Sprintf("did you mean %q?", near)
 			}
 			out = append(out, fmt.Sprintf("%s: the mesh has no host %q; %s", path, name, hint))
@@ -37,7 +39,7 @@ func UnknownPlaces(in intent.Intents, s *state.State) (out []string) {
 		if a.Place.Host != "" {
 			key = "host"
 		}
-		hosts("app."+a.Name+".place."+key, a.Place.NamedHosts())
+		hosts("app."+a.Name+".place."+key, spec.NamedHosts(a.Place))
 		hosts("app."+a.Name+".place.holders", a.Place.Holders)
 		for _, name := range a.Place.Avoid {
 			if _, ok := s.AppEntry(name); !ok && len(out) < maxWarnings && !slices.ContainsFunc(in.Apps, func(b intent.App) bool { return b.Name == name }) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -142,7 +143,7 @@ func ShowReflex(r intent.Reflex, app string) api.Reflex {
 			out.Scope = "copy:" + app
 		}
 	}
-	for _, list := range r.ActLists() {
+	for _, list := range spec.ActLists(r) {
 		var calls []string
 		for _, a := range list {
 			calls = append(calls, actionText(a))

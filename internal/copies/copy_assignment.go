@@ -12,6 +12,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -75,7 +77,7 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 	assigned.spec = workload.Spec{
 		ID: assigned.id, Version: p.Version, Generation: p.Generation,
 		User: app.Run.User, Dir: app.Run.Dir, Volumes: driverMountedVolumes(app),
-		CPU: app.Resources.MaxCPU(), Memory: int64(app.Resources.MaxMemory()),
+		CPU: spec.MaxCPU(app.Resources), Memory: int64(spec.MaxMemory(app.Resources)),
 		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasPrivilegedPort(app)},
 		SelfHeal: !app.Singleton && !policy.Once && !policy.Never,
 		MayEnd:   policy.MayEnd && !policy.Never,
@@ -166,7 +168,7 @@ type placeholderFiller struct {
 }
 
 func (f *placeholderFiller) fill(s string) string {
-	out, err := intent.Expand(s, f.lookup)
+	out, err := syntax.Expand(s, f.lookup)
 	if err != nil && f.err == nil {
 		f.err = err
 	}
@@ -190,7 +192,7 @@ const shadowedPortEnvPrefix = "GANGLION_"
 func (f *placeholderFiller) fillEnv(env map[string]string) map[string]string {
 	out := f.fillValues(env)
 	for name, port := range f.assignment.ports {
-		variable := intent.PortEnv(name)
+		variable := syntax.PortEnv(name)
 		if _, declared := env[variable]; declared && f.assignment.app.Run.Image != "" {
 			variable = shadowedPortEnvPrefix + variable
 		}
@@ -211,40 +213,40 @@ func (f *placeholderFiller) fillValues(in map[string]string) map[string]string {
 
 func (f *placeholderFiller) lookup(name string) (string, error) {
 	switch name {
-	case intent.PlaceholderCopy:
+	case syntax.PlaceholderCopy:
 		return strconv.Itoa(f.assignment.id.Number()), nil
-	case intent.PlaceholderHostName:
+	case syntax.PlaceholderHostName:
 		return f.cfg.Host, nil
-	case intent.PlaceholderHostAddr:
+	case syntax.PlaceholderHostAddr:
 		if f.assignment.id.IsRestoreTest() {
 			return "127.0.0.1", nil
 		}
 		return f.cfg.HostAddr(), nil
-	case intent.PlaceholderFilesDir:
+	case syntax.PlaceholderFilesDir:
 		return f.cfg.appFilesDir(f.assignment.id).DirectAccessDir(), nil
-	case intent.PlaceholderStateDir:
+	case syntax.PlaceholderStateDir:
 		if d, ok := f.cfg.Driver.(workload.StateDirs); ok {
 			return d.StateDir(f.assignment.id), nil
 		}
 	}
 
-	if secret, ok := intent.ParseSecretValue(name); ok {
+	if secret, ok := syntax.ParseSecretValue(name); ok {
 		return f.secretValueMarker(secret)
 	}
-	if secret, ok := strings.CutPrefix(name, intent.SecretPlaceholder); ok {
+	if secret, ok := strings.CutPrefix(name, syntax.SecretPlaceholder); ok {
 		dir, err := f.secretsDir()
 		return dir + "/" + secret, err
 	}
-	if ref, part, ok := intent.ParseReference(name); ok {
+	if ref, part, ok := syntax.ParseReference(name); ok {
 		return f.lookupReference(ref.For(f.assignment.id.ParentCopy().N), part), nil
 	}
-	if port, ok := f.assignment.ports[strings.TrimPrefix(name, intent.PortPlaceholder)]; ok && strings.HasPrefix(name, intent.PortPlaceholder) {
+	if port, ok := f.assignment.ports[strings.TrimPrefix(name, syntax.PortPlaceholder)]; ok && strings.HasPrefix(name, syntax.PortPlaceholder) {
 		return strconv.Itoa(port), nil
 	}
 	return "", fmt.Errorf("this copy has no %s", name)
 }
 
-func (f *placeholderFiller) lookupReference(ref intent.Reference, part string) string {
+func (f *placeholderFiller) lookupReference(ref syntax.Reference, part string) string {
 	addr, ok := f.cfg.Services.Addr(ref)
 	if f.assignment.id.IsRestoreTest() { // a scratch copy reaches no other app, so it waits for no address
 		addr, ok = netip.MustParseAddrPort("127.0.0.1:9"), true
@@ -257,9 +259,9 @@ func (f *placeholderFiller) lookupReference(ref intent.Reference, part string) s
 		}
 		f.assignment.unfilledReason = cmp.Or(f.assignment.unfilledReason, fmt.Sprintf("waits for the address of %v (%s)", ref, hint))
 		return ""
-	case part == intent.PartHost:
+	case part == syntax.PartHost:
 		return addr.Addr().String()
-	case part == intent.PartPort:
+	case part == syntax.PartPort:
 		return strconv.Itoa(int(addr.Port()))
 	}
 	return addr.String()

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
@@ -16,14 +17,14 @@ import (
 // settings. No method blocks.
 type Services interface {
 	// Addr returns the address of the app that a reference names, once this host provides that address.
-	Addr(intent.Reference) (netip.AddrPort, bool)
+	Addr(syntax.Reference) (netip.AddrPort, bool)
 	// Fault returns the error, if any, that this host had in setting up service addresses.
 	Fault() error
 	// Up reports whether an app is ready, so that others may start after it.
 	Up(app string) bool
 	// Place returns the network settings for an app whose copies have their own network namespace, such as the subnet for
 	// their addresses. If the settings are not available yet, the second result gives the reason.
-	Place(app string, refers ...intent.Reference) (at netns.Subnet, waits string)
+	Place(app string, refers ...syntax.Reference) (at netns.Subnet, waits string)
 	// Withdrawn returns how long a copy had been out of load balancing by the time its update to the given generation was
 	// ordered.
 	Withdrawn(id workload.CopyID, generation uint64) time.Duration
@@ -34,12 +35,12 @@ type Services interface {
 // emptyServiceDirectory is the Services of a host that knows no other apps.
 type emptyServiceDirectory struct{}
 
-func (emptyServiceDirectory) Addr(intent.Reference) (netip.AddrPort, bool) {
+func (emptyServiceDirectory) Addr(syntax.Reference) (netip.AddrPort, bool) {
 	return netip.AddrPort{}, false
 }
 func (emptyServiceDirectory) Fault() error   { return nil }
 func (emptyServiceDirectory) Up(string) bool { return false }
-func (emptyServiceDirectory) Place(string, ...intent.Reference) (netns.Subnet, string) {
+func (emptyServiceDirectory) Place(string, ...syntax.Reference) (netns.Subnet, string) {
 	return netns.Subnet{}, "waits for a network"
 }
 func (emptyServiceDirectory) Withdrawn(workload.CopyID, uint64) time.Duration { return 0 }
@@ -82,7 +83,7 @@ func (w *dependencyWait) waitReason(assigned copyAssignment, isFirstStart bool, 
 		}
 	}
 
-	limit, waited := assigned.app.AfterLimit(), time.Since(w.since)
+	limit, waited := spec.AfterLimit(assigned.app), time.Since(w.since)
 	if w.done = len(missing) == 0 || waited >= limit.Std(); !w.done {
 		w.expired = time.After(limit.Std() - waited)
 		return "waits for " + strings.Join(missing, " and ") + " to be ready, for at most " + limit.String()

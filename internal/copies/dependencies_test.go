@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -30,7 +31,7 @@ type otherApps struct {
 
 func (o *otherApps) Withdrawn(workload.CopyID, uint64) time.Duration { return o.withdrawn }
 
-func (o *otherApps) Addr(intent.Reference) (netip.AddrPort, bool) {
+func (o *otherApps) Addr(syntax.Reference) (netip.AddrPort, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.addr, o.addr.IsValid()

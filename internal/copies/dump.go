@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -70,7 +70,7 @@ func (run commandRunner) runWithoutInput(ctx context.Context, argv []string, w i
 func (run commandRunner) runBackupCommand(ctx context.Context, argv []string, stdin *os.File, stdout io.Writer) error {
 	c := workload.Command{Stdin: stdin}
 	for _, word := range argv {
-		word, err := intent.Expand(word, func(name string) (string, error) { return "", errors.New("a dump has no placeholder " + name) })
+		word, err := syntax.Expand(word, func(name string) (string, error) { return "", errors.New("a dump has no placeholder " + name) })
 		if err != nil {
 			return err
 		}

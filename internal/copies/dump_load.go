@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/dumpfile"
 )
@@ -86,7 +87,7 @@ func (r *runner) prepareDumpLoad() error {
 	}
 
 	*l = dumpLoader{pending: true, volumesEmptied: true, generation: l.generation, command: l.command, attempts: l.attempts}
-	if err := dumpfile.ClearVolumes(r.copyDir(), r.assignment.app.VolumeDirs()); err != nil {
+	if err := dumpfile.ClearVolumes(r.copyDir(), spec.VolumeDirs(r.assignment.app)); err != nil {
 		return fmt.Errorf("empty the volumes for a dump: %w", err)
 	}
 	return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -60,8 +61,8 @@ func (f *placeholderFiller) fillFiles() {
 	assigned.contents = map[string]workload.Secret{}
 	for _, key := range slices.Sorted(maps.Keys(assigned.app.Files)) {
 		file, size := assigned.app.Files[key], 0
-		text, err := intent.Expand(file.Content, func(name string) (string, error) {
-			secret, ok := intent.ParseSecretValue(name)
+		text, err := syntax.Expand(file.Content, func(name string) (string, error) {
+			secret, ok := syntax.ParseSecretValue(name)
 			if !ok {
 				return f.lookup(name)
 			}

@@ -10,11 +10,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
-func (o *otherApps) Place(string, ...intent.Reference) (netns.Subnet, string) {
+func (o *otherApps) Place(string, ...syntax.Reference) (netns.Subnet, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.block.IsValid() {

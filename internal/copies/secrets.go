@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -62,8 +63,8 @@ func (f *placeholderFiller) fillSecrets() {
 
 	dir, err := f.secretsDir()
 	assigned.spec.Settings.NoCore, f.err = true, cmp.Or(f.err, err)
-	if _, declared := assigned.spec.Env[intent.SecretsDirEnv]; !declared {
-		assigned.spec.Env[intent.SecretsDirEnv] = dir
+	if _, declared := assigned.spec.Env[syntax.SecretsDirEnv]; !declared {
+		assigned.spec.Env[syntax.SecretsDirEnv] = dir
 	}
 	defer moveSecretEnvToSecrets(&assigned.spec)
 

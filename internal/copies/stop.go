@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -56,7 +57,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 // spent out of load balancing is deducted. The leader may report that time late, so the wait is recalculated on each update.
 // It returns false if ctx ends first.
 func (r *runner) awaitStopDelay(ctx context.Context) bool {
-	services, end := r.m.cfg.Services, time.Now().Add(r.assignment.app.StopDelay().Std())
+	services, end := r.m.cfg.Services, time.Now().Add(spec.StopDelay(r.assignment.app).Std())
 	var passed time.Duration
 	for {
 		changed := services.Changed()

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/units"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Loader reads intents from files, directories or standard input.
@@ -205,7 +206,7 @@ func runGoProgram(ctx context.Context, dir string, vars map[string]string) (inte
 	cmd := exec.CommandContext(ctx, "go", "run", ".")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &errs
 	values, _ := json.Marshal(vars) // strings always marshal
-	cmd.Env = append(cmd.Environ(), intent.VarsEnv+"="+string(values))
+	cmd.Env = append(cmd.Environ(), syntax.VarsEnv+"="+string(values))
 	err := cmd.Run()
 
 	var exit *exec.ExitError

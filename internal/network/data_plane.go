@@ -15,11 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/network/forward"
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
 	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -41,7 +41,7 @@ func hasNetworkSetupMarker(dir string) bool {
 type dataPlaneStatus struct {
 	mode       string // api.ServicesKernel, api.ServicesForward or api.ServicesOff
 	modeReason string // why service addresses are not served by nftables
-	forwarded  map[intent.Reference]netip.AddrPort
+	forwarded  map[syntax.Reference]netip.AddrPort
 	replaced   int   // counts the replacements of the whole nftables table
 	err        error // why the service addresses could not be fully updated
 
@@ -71,13 +71,13 @@ type serviceDataPlane struct {
 
 	forwarder *forward.Client
 	inherited bool                      // a forwarder process that an earlier agent started may still be running
-	refs      map[intent.Reference]bool // the services that local copies use through ${app.NAME.PORT}
+	refs      map[syntax.Reference]bool // the services that local copies use through ${app.NAME.PORT}
 }
 
 func newServiceDataPlane(host HostSettings, wake func(), log *slog.Logger) *serviceDataPlane {
 	p := &serviceDataPlane{
 		host: host, log: log, installed: hasNetworkSetupMarker(host.Dir), reserved: portReservations{},
-		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
+		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[syntax.Reference]bool{},
 		upstream: resolver.NewUpstream(filepath.Dir(filepath.Dir(host.HostsFile))),
 	}
 	var err error
@@ -251,11 +251,11 @@ func removeTable(dir string, b *kernel.Balancer) error {
 // returns the address at which the forwarder listens for each.
 func (p *serviceDataPlane) writeToForwarder(
 	view names.View, assigned state.HostAssignments, running []copies.CopyReport,
-) (map[intent.Reference]netip.AddrPort, error) {
+) (map[syntax.Reference]netip.AddrPort, error) {
 	p.collectUsedServices(assigned, running)
 	var routes []forward.Route
-	addrs := map[intent.Reference]netip.AddrPort{}
-	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), intent.Reference.Compare) {
+	addrs := map[syntax.Reference]netip.AddrPort{}
+	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), syntax.Reference.Compare) {
 		_, port, ok := view.Referred(ref)
 		if !ok {
 			continue

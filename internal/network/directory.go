@@ -7,8 +7,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/network/resolver"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -71,7 +71,7 @@ func (d *ServiceDirectory) Changed() <-chan struct{} {
 
 // Addr returns the address at which copies of this host reach a port of an app. It returns false
 // while this host does not provide that address.
-func (d *ServiceDirectory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
+func (d *ServiceDirectory) Addr(ref syntax.Reference) (netip.AddrPort, bool) {
 	s, _ := d.watch()
 	if s.mode != api.ServicesKernel {
 		addr, ok := s.forwarded[ref]

@@ -4,13 +4,13 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
 // Place returns the address block and device group with which to set up the network namespace of an app's copy. If the
 // host's network is not yet ready for the app or for the apps that it references, Place returns the reason instead.
-func (d *ServiceDirectory) Place(app string, references ...intent.Reference) (placement netns.Subnet, waitReason string) {
+func (d *ServiceDirectory) Place(app string, references ...syntax.Reference) (placement netns.Subnet, waitReason string) {
 	s, _ := d.watch()
 	entry := s.table.Apps[app]
 	switch {
@@ -26,7 +26,7 @@ func (d *ServiceDirectory) Place(app string, references ...intent.Reference) (pl
 		return placement, "waits for this host's block of addresses from the leader"
 	case entry.Slot == 0 || !entry.Own:
 		return placement, "waits for the app's service address from the leader"
-	case slices.ContainsFunc(references, func(r intent.Reference) bool { return !slices.Contains(entry.Refers, r.App) }):
+	case slices.ContainsFunc(references, func(r syntax.Reference) bool { return !slices.Contains(entry.Refers, r.App) }):
 		return placement, "waits for the rules of its references from the leader"
 	}
 	return netns.Subnet{Block: s.view.Self.Block, Group: uint32(entry.Slot)}, "" //nolint:gosec // a slot is small

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // redactorsFile is the on-disk form of the data for redacting secrets from logs. It has an entry for each app that has copies or
@@ -92,7 +93,7 @@ func publicDeclarationText(app intent.App) string {
 		texts = append(texts, v.Path)
 	}
 	for i, text := range texts { // remove ${...} placeholders, so that only literal text is compared with secrets
-		texts[i], _ = intent.Expand(text, func(string) (string, error) { return "\x00", nil })
+		texts[i], _ = syntax.Expand(text, func(string) (string, error) { return "\x00", nil })
 	}
 	return strings.Join(texts, "\x00")
 }

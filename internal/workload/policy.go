@@ -9,6 +9,8 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 const (
@@ -69,7 +71,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
-		MayEnd:     app.MayEnd(),
+		MayEnd:     spec.MayEnd(app),
 		Never:      app.RunsOnce(),
 		Timeout:    app.Run.Timeout.Std(),
 		Limit:      cmp.Or(max(app.Restart.Limit, 0), 5),
@@ -79,7 +81,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 		Settle:     DefaultSettle,
 		Stop:       StopRule{Signal: signal, Grace: cmp.Or(app.Stop.Grace.Std(), 10*time.Second)},
 		Before:     len(app.Run.Before) > 0,
-		Data:       app.WritesData(),
+		Data:       spec.WritesData(app),
 		Deadline:   cmp.Or(app.Update.Deadline.Std(), 2*time.Minute),
 	}
 	if app.Restart.Never && p.Once {
@@ -97,8 +99,8 @@ func PolicyOf(app intent.App) (Policy, error) {
 			Selects:  c.Selects,
 		})
 	}
-	if app.HasHealthcheck() {
-		p.Checks[0].GraceKey = intent.StartPeriodKey
+	if spec.HasHealthcheck(app) {
+		p.Checks[0].GraceKey = syntax.StartPeriodKey
 	}
 	return p, nil
 }
@@ -137,7 +139,7 @@ func ParseSignal(name string) (syscall.Signal, error) {
 	if sig, ok := stopSignals[strings.TrimPrefix(strings.ToUpper(name), "SIG")]; ok {
 		return sig, nil
 	}
-	if _, n := intent.StopSignal(name); n != 0 && strings.ContainsFunc(name, unicode.IsLetter) {
+	if _, n := syntax.StopSignal(name); n != 0 && strings.ContainsFunc(name, unicode.IsLetter) {
 		return syscall.Signal(n), nil
 	}
 	return 0, fmt.Errorf("signal %q: unknown; want one such as SIGTERM, SIGINT or SIGUSR1", name)

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/alerts"
 )
@@ -89,24 +90,24 @@ func (n *Notifier) deliver(ctx context.Context, st *state.State, spec intent.Not
 }
 
 // post sends one message to the webhook of spec. Its error contains no part of the URL, which may be secret.
-func (n *Notifier) post(ctx context.Context, state *state.State, spec intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
-	value, err := n.secretValue(ctx, state, spec.URLSecret)
+func (n *Notifier) post(ctx context.Context, state *state.State, app intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
+	value, err := n.secretValue(ctx, state, app.URLSecret)
 	if err != nil {
 		return err
 	}
-	u, err := spec.Webhook(string(value))
+	u, err := app.Webhook(string(value))
 	if err != nil {
 		return err
 	}
 
-	spec.Format = spec.FormatFor(u)
-	m := message(spec)
-	headers, err := n.secretValue(ctx, state, spec.HeadersSecret)
+	app.Format = spec.NotifyFormat(app, u)
+	m := message(app)
+	headers, err := n.secretValue(ctx, state, app.HeadersSecret)
 	if err != nil {
 		return err
 	}
 	if err := m.AddHeaders(string(headers)); err != nil {
-		return fmt.Errorf("secret %s: %w", spec.HeadersSecret, err)
+		return fmt.Errorf("secret %s: %w", app.HeadersSecret, err)
 	}
 
 	if err := n.send.Post(ctx, u.String(), m); err != nil {

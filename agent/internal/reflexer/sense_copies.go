@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -84,7 +85,7 @@ func (c *copyReadingCollector) collect(reports []copies.CopyReport, now reflexes
 		id := r.ID.String()
 		seen[id] = true
 		resources := asked[r.ID.App]
-		list = append(list, senses.Copy{ID: id, PID: r.Pid, Memory: int64(resources.MaxMemory()), CPU: resources.MaxCPU()})
+		list = append(list, senses.Copy{ID: id, PID: r.Pid, Memory: int64(spec.MaxMemory(resources)), CPU: spec.MaxCPU(resources)})
 		c.addCopyReadings(id, r)
 		n := apps[r.ID.App]
 		n[0]++

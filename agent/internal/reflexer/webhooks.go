@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	posting "github.com/ganglion-mesh/ganglion/internal/lib/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 const (
@@ -85,8 +86,8 @@ func webhookBody(a intent.Action, e events.Event) ([]byte, error) {
 	}
 
 	body, err := a.Body(map[string]string{
-		intent.PlaceholderHostName: e.Host(), intent.PlaceholderReflexName: fired.Rule, intent.PlaceholderReflexTarget: fired.Target,
-		intent.PlaceholderReflexFacts: strings.Join(facts, ", "), intent.PlaceholderReflexResult: fired.Result,
+		syntax.PlaceholderHostName: e.Host(), syntax.PlaceholderReflexName: fired.Rule, syntax.PlaceholderReflexTarget: fired.Target,
+		syntax.PlaceholderReflexFacts: strings.Join(facts, ", "), syntax.PlaceholderReflexResult: fired.Result,
 	})
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // getHistory lists the versions in an app's history, the newest first.
@@ -87,7 +88,7 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	if kept {
-		out.Parted = planner.VolumesDetachedBySpec(before, before.Spec.WithVolumesOf(target))
+		out.Parted = planner.VolumesDetachedBySpec(before, spec.WithVolumesOf(before.Spec, target))
 	}
 	if len(out.Parted) > 0 && !req.PartVolumes {
 		return nil, api.RollbackPartsVolumes(out.Parted)

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -233,7 +234,7 @@ func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string)
 	}
 	saved := strings.Fields(string(b.Volumes))
 	for _, dir := range saved {
-		if len(saved) > 1 && !slices.Contains(destApp.VolumeDirs(), dir) {
+		if len(saved) > 1 && !slices.Contains(spec.VolumeDirs(destApp), dir) {
 			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files",
 				b.ID, clip.Text(dir), destApp.Name))
 		}

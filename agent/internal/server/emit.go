@@ -5,10 +5,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // emitAPI records the events of "ganglion emit".
@@ -23,7 +23,7 @@ func (a *emitAPI) postUserEvent(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	if err := intent.CheckName(req.Name); err != nil {
+	if err := syntax.CheckName(req.Name); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "emit %q: %v", clip.Text(req.Name), err)
 	}
 

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 const (
@@ -32,7 +32,7 @@ const (
 // The JetStream stream, if there is one, supplies the events of hosts that do not answer.
 func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	if err := intent.CheckName(name); err != nil {
+	if err := syntax.CheckName(name); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "why: %v", err)
 	}
 	n, err := copyNumber(r)

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // freezeAPI freezes and thaws the mesh.
@@ -41,7 +42,7 @@ func (a *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 
 	node := a.raft.Node()
 	for _, app := range req.Apps {
-		if err := intent.CheckName(app); err != nil {
+		if err := syntax.CheckName(app); err != nil {
 			return nil, api.Errorf(api.CodeInvalid, "freeze app %q: %v", clip.Text(app), err)
 		}
 		if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // postRemove advances the removal of a host by one step, and returns the reason for any wait.
@@ -206,7 +207,7 @@ func addExposedSecrets(out *api.Removal, st *state.State) {
 	r, _ := st.Revoked(out.ID)
 	out.WithData, out.Passwords, out.Credentials = map[string][]string{}, map[string][]string{}, map[string][]string{}
 	for _, t := range st.BackupTargets() {
-		for _, name := range t.Spec.SecretNames() {
+		for _, name := range spec.SecretsOfTarget(t.Spec) {
 			switch {
 			case !slices.Contains(r.Secrets, name):
 			case name == t.Spec.Password:

@@ -17,6 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // imagesAPI names, describes and checks container images. packagesAPI transfers their content.
@@ -61,7 +63,7 @@ func (a *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	d, err := artifact.ParseDigest(req.Digest)
-	if err != nil || !intent.IsImageName(req.Name) {
+	if err != nil || !syntax.IsImageName(req.Name) {
 		return nil, api.Errorf(api.CodeInvalid, "name image: want a name such as shop:1.2, and sha256: with 64 hex digits")
 	}
 	im, err := a.fetchImage(r.Context(), d)
@@ -130,7 +132,7 @@ func (a *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
-	for _, layer := range intent.ImageLayers(im.Layers()) {
+	for _, layer := range spec.ImageLayers(im.Layers()) {
 		if a.store.HasLayerFileList(artifact.Digest(layer)) {
 			continue
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/live"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // liveProgramsAPI serves the routes that deploy, inspect and dry-run live programs. A live program is a user-written
@@ -306,7 +307,7 @@ func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 func (l *liveProgramsAPI) previewProgramOutput(
 	r *http.Request, st *state.State, obs state.Observations, req api.LivePlanRequest,
 ) (*state.PutIntents, []topology.Hold, error) {
-	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
+	if err := cmp.Or(syntax.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
 	if !mayAccessLiveProgram(r, st, req.Set) {

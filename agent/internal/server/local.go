@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -120,9 +121,9 @@ func (l *localAPI) localStatus(app string) []topology.AppStatus {
 
 		st := &out[len(out)-1]
 		cs := l.localCopyStatus(c)
-		spec := specs[c.ID.App].Spec
-		cs.Done = (spec.MayEnd() || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
-		if cs.Done && !spec.MayEnd() { // a job is always stopped after its run, so that needs no explanation
+		declared := specs[c.ID.App].Spec
+		cs.Done = (spec.MayEnd(declared) || declared.Once || declared.Schedule != "") && c.Completed(c.Generation)
+		if cs.Done && !spec.MayEnd(declared) { // a job is always stopped after its run, so that needs no explanation
 			cs.Why = ""
 		}
 		if st.Copies = append(st.Copies, cs); cs.Done {

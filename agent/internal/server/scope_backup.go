@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // This file keeps an operator who is limited to some apps from stopping their backups, and from erasing earlier ones.
@@ -17,7 +18,9 @@ func authorizeBackup(op api.Operator, stored state.App, next intent.App) error {
 		return err
 	}
 	stable, ok := stored.Versions[stored.Stable]
-	survives := func(a intent.App) bool { return authorizeBackupChange(op, stored.Spec, a.WithVolumesOf(stable)) == nil }
+	survives := func(a intent.App) bool {
+		return authorizeBackupChange(op, stored.Spec, spec.WithVolumesOf(a, stable)) == nil
+	}
 	if ok && survives(stored.Spec) && !survives(next) {
 		return deniedError(op, "move the backup of app "+next.Name+" to a new volume, which a rollback would remove")
 	}
@@ -36,7 +39,7 @@ func authorizeBackupChange(op api.Operator, oldSpec, newSpec intent.App) error {
 	case !hadBackup:
 	case !hasBackup:
 		return deniedError(op, "end the backup of app "+oldSpec.Name)
-	case !b.Keep.Covers(before.Keep):
+	case !spec.KeepCovers(b.Keep, before.Keep):
 		return deniedError(op, "shorten backup.keep of app "+oldSpec.Name)
 	// Only the retention may change. Any other change could disable the backup in effect, for example a yearly schedule or a
 	// dump command that prints nothing.

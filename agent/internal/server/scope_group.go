@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // checkGroupAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
@@ -26,7 +27,7 @@ func checkGroupAccess(op api.Operator, state *state.State, newSpec intent.App) e
 	}
 
 	oldPlace, newPlace := stored.Spec.Place, newSpec.Place
-	if !slices.Equal(oldPlace.Require, newPlace.Require) || !slices.Equal(oldPlace.NamedHosts(), newPlace.NamedHosts()) || oldPlace.Workers != newPlace.Workers {
+	if !slices.Equal(oldPlace.Require, newPlace.Require) || !slices.Equal(spec.NamedHosts(oldPlace), spec.NamedHosts(newPlace)) || oldPlace.Workers != newPlace.Workers {
 		if other := groupMemberOutsideRights(op.Rights, state, newSpec.Name); other != "" {
 			return deniedError(op, "change the hosts of app "+newSpec.Name+", which would move app "+other+" of its group")
 		}
@@ -86,5 +87,5 @@ func checkRollbackTargetAccess(r *http.Request, state *state.State, stored state
 	}
 	target.Name, target.Place, target.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
 	return cmp.Or(checkGroupAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil),
-		authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
+		authorizeBackupChange(op, stored.Spec, spec.WithVolumesOf(stored.Spec, target)))
 }

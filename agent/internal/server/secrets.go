@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
@@ -119,7 +120,7 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 
 // decodeSecret reads a SetSecretRequest. No error quotes the body.
 func decodeSecret(name string, body []byte) (req api.SetSecretRequest, err error) {
-	if err := intent.CheckName(name); err != nil {
+	if err := syntax.CheckName(name); err != nil {
 		return req, api.Errorf(api.CodeInvalid, "set secret: %v", err)
 	}
 	if !json.Valid(body) || Decode(body, &req) != nil {

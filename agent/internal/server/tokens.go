@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
@@ -176,7 +177,7 @@ func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 		return nil, err
 	}
 	id := r.PathValue("id")
-	if intent.CheckName(id) != nil { // do not echo the ID: the user may have passed a whole token, with its secret
+	if syntax.CheckName(id) != nil { // do not echo the ID: the user may have passed a whole token, with its secret
 		return nil, api.Errorf(api.CodeInvalid, "revoke token: the id is not valid; ganglion token list shows the ids")
 	}
 	t, ok := st.Token(id)

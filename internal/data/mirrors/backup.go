@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/dumpfile"
@@ -366,7 +367,7 @@ func (mgr *Manager) Restore(ctx context.Context, o state.TransferOrder, dir stri
 	if o.Source.Dump != "" {
 		return prepareRestoredDump(dir, o)
 	}
-	if err := AlignBackupVolumeDirs(dir, o.Spec.VolumeDirs()); err != nil {
+	if err := AlignBackupVolumeDirs(dir, spec.VolumeDirs(o.Spec)); err != nil {
 		return err
 	}
 

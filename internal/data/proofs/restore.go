@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
@@ -162,10 +163,10 @@ func prepareRestoredFiles(dir string, backup restic.Snapshot, order state.ProofO
 		return err
 	}
 
-	if err := mirrors.AlignBackupVolumeDirs(dir, order.Assignment.Spec.VolumeDirs()); err != nil {
+	if err := mirrors.AlignBackupVolumeDirs(dir, spec.VolumeDirs(order.Assignment.Spec)); err != nil {
 		return err
 	}
-	for _, volume := range order.Assignment.Spec.VolumeDirs() {
+	for _, volume := range spec.VolumeDirs(order.Assignment.Spec) {
 		if hasFile(filepath.Join(dir, volume)) {
 			return nil
 		}

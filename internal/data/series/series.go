@@ -1,3 +1,4 @@
+// Package series sorts the backups of a copy into series, and chooses the backup for a restore.
 package series
 
 import (

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -180,7 +181,7 @@ func newDataLoss(why string) state.Loss { return state.Loss{Nonce: rand.Uint32()
 func (ms *dirMetadataStore) recordFilledAndLostVolumes(id workload.CopyID, app intent.App, c state.Checkpoint) state.Checkpoint {
 	before := c
 	c.Filled, c.Missing = "", ""
-	for _, dir := range app.VolumeDirs() {
+	for _, dir := range spec.VolumeDirs(app) {
 		err := readOneDirEntry(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
 		gone := before.Filled.Has(dir) && errors.Is(err, fs.ErrNotExist)
 		if gone && !before.Missing.Has(dir) {

@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -146,7 +147,7 @@ var ErrVolumeExists = errors.New("the volume exists already")
 // FillVolume creates a volume of a copy from the stream r, which holds a directory. For an app with an image the files keep
 // their owners.
 func (mgr *Manager) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader) error {
-	if err := intent.CheckName(volume); err != nil {
+	if err := syntax.CheckName(volume); err != nil {
 		return err
 	}
 	arrival, cancel := context.WithTimeout(ctx, assignmentWait)

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -92,7 +93,7 @@ func (mgr *Manager) prepareCopyDataLocked(ctx context.Context, id workload.CopyI
 		return &workload.StartError{ID: id, Err: fmt.Errorf("its data is not on this host%s", mgr.missingDataRemedies(id))}
 	}
 	if todo == stepDataLost && a.Checkpoint.Serial == 0 {
-		a.Checkpoint.Filled = cmp.Or(a.Checkpoint.Filled, topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " ")))
+		a.Checkpoint.Filled = cmp.Or(a.Checkpoint.Filled, topology.DirSet(strings.Join(spec.VolumeDirs(a.Spec), " ")))
 	}
 	if todo == stepClear || todo == stepDataLost {
 		if err := mgr.moveCopyDirToTrash(ctx, id); err != nil {

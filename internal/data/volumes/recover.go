@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/removed"
 )
@@ -74,7 +75,7 @@ func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction state.
 	if err != nil {
 		return res, err
 	}
-	return res, errors.Join(mirrors.AlignVolumeDirs(tree, instruction.Spec.VolumeDirs()), flushFileSystem(tree))
+	return res, errors.Join(mirrors.AlignVolumeDirs(tree, spec.VolumeDirs(instruction.Spec)), flushFileSystem(tree))
 }
 
 const (

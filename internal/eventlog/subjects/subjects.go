@@ -1,3 +1,4 @@
+// Package subjects builds the NATS subjects of events, and matches them against patterns.
 package subjects
 
 import (

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // ResolvePinnedDigests prepares generated declarations in the same way as "ganglion apply". It sorts them by name, and replaces references
@@ -29,7 +30,7 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 
 	decls = sortedByName(decls)
 	source := func(source string, _ bool) (string, error) {
-		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == intent.SourcePin(source) })
+		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == syntax.SourcePin(source) })
 		if at < 0 {
 			return "", fmt.Errorf("the program did not name %s when it was applied; name it with m.PinSource, and apply the program again", state.Clip(source))
 		}

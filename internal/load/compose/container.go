@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // capabilityNames returns the names in cap_add or cap_drop, in upper case, without CAP_ and without duplicates.
@@ -24,8 +25,8 @@ func readCapabilities(s *service, list *model.Node) {
 	names := capabilityNames(list)
 	if slices.Contains(names, "ALL") && !s.project.Earlier {
 		names = nil
-		for n := 0; intent.CapabilityName(n) != ""; n++ {
-			names = append(names, intent.CapabilityName(n))
+		for n := 0; syntax.CapabilityName(n) != ""; n++ {
+			names = append(names, syntax.CapabilityName(n))
 		}
 	}
 	for _, name := range names {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // AcceptHostNetwork is the entry of Options.Accept by which the user agrees to Options.HostNetwork.
@@ -103,7 +104,7 @@ func groupOf(name string, apps []intent.App) []string {
 // cannotShareHostWith reports whether two services cannot share a host, because of their placement rules or a common host port.
 func (s *service) cannotShareHostWith(o *service) bool {
 	x, y := s.app.Place, o.app.Place
-	mine, others := slices.Concat(x.Require, x.NamedHosts()), slices.Concat(y.Require, y.NamedHosts())
+	mine, others := slices.Concat(x.Require, spec.NamedHosts(x)), slices.Concat(y.Require, spec.NamedHosts(y))
 	if len(mine) > 0 && len(others) > 0 && !slices.Equal(mine, others) || slices.Contains(x.Avoid, o.app.Name) || slices.Contains(y.Avoid, s.app.Name) {
 		return true
 	}

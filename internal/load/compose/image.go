@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Blank marks a place in the HCL that the user has to fill in. No program has this name, so a copy
@@ -33,7 +34,7 @@ func readImage(s *service) {
 		return
 	}
 
-	if !intent.IsImageName(name) {
+	if !syntax.IsImageName(name) {
 		s.reportFatal(at, "%s is not the name of an image; write one in lower case, such as postgres:17", quote(name))
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // The types of a mount.
@@ -300,7 +301,7 @@ func pinAppsUsingHostPaths(mounts []*mount) {
 		if w.readOnly && w.chosenForm != asBind {
 			continue
 		}
-		if len(writer.app.VolumeDirs()) == 0 {
+		if len(spec.VolumeDirs(writer.app)) == 0 {
 			writer.updateAppOrReportKey(w.pos, "volumes", func(a *intent.App) { put(&a.Volumes, newVolumeName(writer, "state"), intent.Volume{}) })
 		}
 		for _, m := range mounts {

@@ -11,12 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // AppSetNameForProject returns the name under which a project's apps are applied together: the project's name, shortened if it is too
 // long.
 func AppSetNameForProject(project string) string {
-	if len(project) > intent.MaxName {
+	if len(project) > syntax.MaxName {
 		return withHashSuffix(project, project)
 	}
 	return project
@@ -34,14 +35,14 @@ func sanitizeName(text string) string {
 func withHashSuffix(base, hashInput string) string {
 	sum := sha256.Sum256([]byte(hashInput))
 	base = sanitizeName(base)
-	return strings.Trim(base[:min(len(base), intent.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
+	return strings.Trim(base[:min(len(base), syntax.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
 }
 
 // uniqueValidName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
 // without valid characters.
 func uniqueValidName(name, fallback string, taken func(string) bool) string {
 	base := notInNames().ReplaceAllString(strings.ToLower(name), "-")
-	base = cmp.Or(strings.Trim(base[:min(len(base), intent.MaxName-5)], "-"), fallback)
+	base = cmp.Or(strings.Trim(base[:min(len(base), syntax.MaxName-5)], "-"), fallback)
 	name = base
 	for n := 2; taken(name); n++ {
 		name = base + "-" + strconv.Itoa(n)
@@ -53,7 +54,7 @@ func uniqueValidName(name, fallback string, taken func(string) bool) string {
 // or invalid, it appends a hash.
 func (p *project) meshWideName(name string, taken func(string) bool) string {
 	full := sanitizeName(p.Set + "-" + name)
-	if intent.CheckName(full) == nil && !taken(full) {
+	if syntax.CheckName(full) == nil && !taken(full) {
 		return full
 	}
 	for identity := p.Set + "/" + name; ; identity += "/" {
@@ -145,7 +146,7 @@ func legacyAppNames(list []*model.Node) map[string]string {
 	}
 	for _, n := range list {
 		name := n.Key
-		if intent.CheckName(name) != nil {
+		if syntax.CheckName(name) != nil {
 			name = uniqueValidName(name, "app", func(name string) bool { return taken[name] })
 		}
 		names[n.Key], taken[name] = name, true

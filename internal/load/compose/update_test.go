@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // No key of an update changes the version, so a deployed project restarts nothing.
@@ -37,7 +38,7 @@ func TestComposeUpdateOrderAndPullPolicyConvertWithoutANewVersion(t *testing.T) 
 }
 
 func TestHealthcheckHintNamesTheComposeKey(t *testing.T) {
-	if a := must(t, "services: {a: {image: x, healthcheck: {test: x}}}", Options{}).Intents.Apps[0]; !a.WithDefaults().HasHealthcheck() {
+	if a := must(t, "services: {a: {image: x, healthcheck: {test: x}}}", Options{}).Intents.Apps[0]; !spec.HasHealthcheck(a.WithDefaults()) {
 		t.Errorf("not recognised: %+v", a)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // command is one command of ExecStart= or ExecStartPre=.
@@ -70,7 +71,7 @@ func joinCommands(list []command) ([]string, error) {
 
 	lines := make([]string, len(list))
 	for i, c := range list {
-		if slices.ContainsFunc(c.words, func(w string) bool { return strings.Contains(w, "${"+intent.SecretPlaceholder) }) {
+		if slices.ContainsFunc(c.words, func(w string) bool { return strings.Contains(w, "${"+syntax.SecretPlaceholder) }) {
 			return nil, fmt.Errorf("%s=: one of several commands has a password; put the commands into a script that reads its variable", c.key)
 		}
 		words := make([]string, len(c.words))
@@ -163,7 +164,7 @@ func (s *service) parseCommand(st setting) (command, error) {
 		}
 	}
 	s.dataPaths = append(s.dataPaths, c.words[1:]...)
-	plain := slices.DeleteFunc(slices.Clone(c.words), func(w string) bool { return strings.Contains(w, "${"+intent.SecretPlaceholder) })
+	plain := slices.DeleteFunc(slices.Clone(c.words), func(w string) bool { return strings.Contains(w, "${"+syntax.SecretPlaceholder) })
 	if !s.showsSecrets && hasPassword(strings.Join(plain, " ")) {
 		s.note(st, "an argument looks like a password, and is in this file; declare a secret, and write ${secret.NAME.value} for it")
 	}

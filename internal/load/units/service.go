@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The defaults of systemd that differ from those of an app.
@@ -49,7 +50,7 @@ func (s *service) convert() error {
 	s.env, s.secretOf = map[string]string{}, map[string]string{}
 	s.app.Run = intent.Run{Dir: "/", Umask: defaultUmask}
 	s.app.Stop.Grace = defaultStopGrace
-	if s.machine.hasUnit(s.name) && intent.CheckName(s.machine.Name) == nil {
+	if s.machine.hasUnit(s.name) && syntax.CheckName(s.machine.Name) == nil {
 		s.app.Place.Host = s.machine.Name
 	}
 
@@ -285,7 +286,7 @@ func (s *service) convertStopCommand(st setting) {
 }
 
 func (s *service) setStopSignal(st setting, signal string) {
-	if name, _ := intent.StopSignal(signal); name != "SIGTERM" {
+	if name, _ := syntax.StopSignal(signal); name != "SIGTERM" {
 		s.try(st, func(a *intent.App) { a.Stop.Signal = cmp.Or(name, signal) })
 	}
 }

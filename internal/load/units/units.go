@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // File is a unit file, or the output of systemctl cat.
@@ -201,7 +202,7 @@ func AppName(unit string) string { return toName(strings.TrimSuffix(unit, path.E
 
 func toName(s string) string {
 	name := strings.Trim(notInNames().ReplaceAllString(strings.ToLower(s), "-"), "-")
-	return strings.TrimRight(name[:min(len(name), intent.MaxName)], "-")
+	return strings.TrimRight(name[:min(len(name), syntax.MaxName)], "-")
 }
 
 func quote(s string) string { return textfile.QuoteArgForMessage(s) }

@@ -5,13 +5,13 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestExclusiveRouteEndsConnectionsToFormerBackends(t *testing.T) {
 	s := server{relays: map[netip.AddrPort]*relay{}}
 	defer s.setRoutes(nil)
-	listen, a, b := Addr(t.TempDir(), intent.Reference{App: "db"}), backend(t, "a"), backend(t, "b")
+	listen, a, b := Addr(t.TempDir(), syntax.Reference{App: "db"}), backend(t, "a"), backend(t, "b")
 	lead := func(to ...netip.AddrPort) {
 		if err := s.setRoutes([]Route{{Listen: listen, TCP: true, Backends: to, Exclusive: true}}); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 
 // backend answers each line or datagram with its name, at an address of its own.
 func backend(t *testing.T, name string) netip.AddrPort {
-	addr := Addr(t.TempDir(), intent.Reference{App: name})
+	addr := Addr(t.TempDir(), syntax.Reference{App: name})
 	tcp, err := net.Listen("tcp", addr.String())
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func newClient(t *testing.T) (*Client, Route, chan struct{}) {
 			t.Error(err)
 		}
 	})
-	return c, Route{Listen: Addr(dir, intent.Reference{App: "db", Port: "pg"}), TCP: true, UDP: true}, ended
+	return c, Route{Listen: Addr(dir, syntax.Reference{App: "db", Port: "pg"}), TCP: true, UDP: true}, ended
 }
 
 func apply(t *testing.T, c *Client, route Route, backends ...netip.AddrPort) {
@@ -122,7 +122,7 @@ func TestProxiedTCPConnectionSurvivesAgentExitAndABackendChange(t *testing.T) {
 
 func TestForwarderSkipsDeadBackends(t *testing.T) {
 	c, route, _ := newClient(t)
-	dead := Addr(c.Dir, intent.Reference{App: "dead"})
+	dead := Addr(c.Dir, syntax.Reference{App: "dead"})
 	apply(t, c, route, dead, backend(t, "a"), backend(t, "b"))
 	seen := map[string]bool{}
 	for range 50 {

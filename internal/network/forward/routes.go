@@ -11,7 +11,7 @@ import (
 	"crypto/sha256"
 	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Command is the subcommand that runs the ganglion binary as a forwarder. The data directory follows it as the next
@@ -41,7 +41,7 @@ type answer struct {
 
 // Addr returns the loopback address at which the forwarder proxies one port of an app. The address is a hash of that port
 // and the agent's data directory. So it is stable, and differs between agents on one machine.
-func Addr(dir string, ref intent.Reference) netip.AddrPort {
+func Addr(dir string, ref syntax.Reference) netip.AddrPort {
 	sum := sha256.Sum256([]byte(dir + "\x00" + ref.String()))
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), listenPort)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/google/nftables/expr"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
@@ -31,7 +32,7 @@ const (
 // project "shop" gives "set-shop". Other networks, and projects with unusual names, get a hash so that the name is always
 // valid nft syntax.
 func networkSetName(id names.NetworkID) string {
-	if id.Name == intent.DefaultNetwork && intent.CheckName(id.Set) == nil {
+	if id.Name == intent.DefaultNetwork && syntax.CheckName(id.Set) == nil {
 		return "set-" + id.Set
 	}
 	return fmt.Sprintf("set_%.16x", sha256.Sum256(fmt.Append(nil, id.External, " "+id.Name+" "+id.Set)))

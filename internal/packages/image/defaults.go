@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Defaults fills in an app's user, stop signal, ports, volumes and check from its image, because the leader needs these
@@ -60,10 +61,10 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 }
 
 func stopSignal(s string) (string, error) {
-	name, _ := intent.StopSignal(cmp.Or(s, "SIGTERM"))
+	name, _ := syntax.StopSignal(cmp.Or(s, "SIGTERM"))
 	if name == "" {
 		return "", fmt.Errorf("stop.signal: the image stops by %.40q, which ganglion does not send; set stop.signal to one of %s",
-			s, strings.Join(intent.Signals(), ", "))
+			s, strings.Join(syntax.Signals(), ", "))
 	}
 	return name, nil
 }
@@ -144,7 +145,7 @@ var notInName = lazyregexp.New(`[^a-z0-9]+`)
 // withVolume returns a clone of volumes with an added volume at the path dir. The new volume is named after that path.
 func withVolume(volumes map[string]intent.Volume, dir string) map[string]intent.Volume {
 	stem := notInName().ReplaceAllString(strings.ToLower(dir), "-")
-	stem = cmp.Or(strings.Trim(stem[max(0, len(stem)-intent.MaxName+3):], "-"), "data")
+	stem = cmp.Or(strings.Trim(stem[max(0, len(stem)-syntax.MaxName+3):], "-"), "data")
 	name := stem
 	for n := 2; ; n++ {
 		if _, taken := volumes[name]; !taken {

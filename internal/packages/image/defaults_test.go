@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func set(keys ...string) map[string]struct{} {
@@ -109,7 +110,7 @@ func FuzzDefaults(f *testing.F) {
 			return
 		}
 		for name := range app.Volumes {
-			if err := intent.CheckName(name); err != nil {
+			if err := syntax.CheckName(name); err != nil {
 				t.Fatal(err)
 			}
 		}

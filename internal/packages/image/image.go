@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // format is the version number of the encoding of an Image.
@@ -88,9 +88,9 @@ func Decode(b []byte) (im Image, err error) {
 		return Image{}, errors.New("the package is not an image; ganglion image push prints the digest of one")
 	}
 	layers := im.Layers()
-	if len(layers) == 0 || len(layers) != len(im.Platforms) || !intent.ValidLayers(layers) {
+	if len(layers) == 0 || len(layers) != len(im.Platforms) || !syntax.ValidLayers(layers) {
 		return Image{}, fmt.Errorf("an image has 1 to %d architectures, each once and with at most %d layers, named by SHA-256",
-			intent.MaxPlatforms, intent.MaxLayers)
+			syntax.MaxPlatforms, syntax.MaxLayers)
 	}
 	return im, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 var someDigest = "sha256:" + strings.Repeat("a", 64)
@@ -57,7 +58,7 @@ func TestDecodeRefusesInvalidImages(t *testing.T) {
 		{edit("arm64", "amd64"), "each once"},
 		{edit("arm64", "../x"), "architectures"},
 		{edit("sha256:aa", "sha256:.."), "SHA-256"},
-		{edit(`"layers":[`, `"layers":[`+strings.Repeat(layer, intent.MaxLayers)), "at most 256 layers"},
+		{edit(`"layers":[`, `"layers":[`+strings.Repeat(layer, syntax.MaxLayers)), "at most 256 layers"},
 		{golden + strings.Repeat(" ", MaxEncoded), "at most 1048576 bytes"},
 	} {
 		if _, err := Decode([]byte(c.text)); !failsWith(err, c.want) {
@@ -136,7 +137,7 @@ func FuzzLookup(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, passwd, group, spec string) {
 		u, err := Accounts{passwd, group}.Lookup(spec)
-		if err == nil && ((u.UID == 0) != intent.IsRootUser(spec) || u.Groups[0] != u.GID || len(u.Groups) > maxGroups || u.Home == "") {
+		if err == nil && ((u.UID == 0) != syntax.IsRootUser(spec) || u.Groups[0] != u.GID || len(u.Groups) > maxGroups || u.Home == "") {
 			t.Fatalf("%+v", u)
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Accounts has the content of an image's /etc/passwd and /etc/group.
@@ -30,7 +30,7 @@ type User struct {
 // not be in /etc/passwd, and then has the group 0. With an explicit GROUP, the user has no other groups.
 func (a Accounts) Lookup(spec string) (User, error) {
 	name, group, _ := strings.Cut(spec, ":")
-	if intent.IsRootUser(spec) {
+	if syntax.IsRootUser(spec) {
 		name = "0"
 	}
 

@@ -11,8 +11,8 @@ import (
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The bounds of a condition.
@@ -232,7 +232,7 @@ func (v *Vars) suggestName(name string) string {
 	word, _, _ := strings.Cut(name, ".")
 	var words []string
 	for _, x := range v.list {
-		d := intent.Distance(name, x.Name)
+		d := syntax.Distance(name, x.Name)
 		if strings.HasSuffix(x.Name, "."+name) || strings.HasPrefix(x.Name, name+".") || strings.HasPrefix(x.Name, name+"_") {
 			d = min(d, 1) // an omitted prefix or suffix counts as a single typo, however long it is
 		}

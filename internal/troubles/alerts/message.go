@@ -13,6 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/webhook"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Size limits of a message's text. Causes and remedies are included until the text reaches detailBytes, and after that only
@@ -210,13 +212,13 @@ const plainText = "text/plain; charset=utf-8"
 
 // fillBodyTemplate fills the custom body template of a notify declaration. The receiver is unknown, so invisible word
 // joiners are inserted to break the usual forms of mentions, tags and links.
-func fillBodyTemplate(mesh string, spec intent.Notify, state, text string) webhook.Message {
+func fillBodyTemplate(mesh string, app intent.Notify, state, text string) webhook.Message {
 	text = strings.NewReplacer("@", "@\u2060", "<", "<\u2060", "](", "]\u2060(").Replace(text)
 	title, _, _ := strings.Cut(text, "\n")
-	body, _ := spec.FilledBody(map[string]string{ // the placeholders were validated when the declaration was applied
-		intent.PlaceholderNotifyText: text, intent.PlaceholderNotifyTitle: title, intent.PlaceholderNotifyState: state, intent.PlaceholderNotifyMesh: mesh,
+	body, _ := spec.NotifyBody(app, map[string]string{ // the placeholders were validated when the declaration was applied
+		syntax.PlaceholderNotifyText: text, syntax.PlaceholderNotifyTitle: title, syntax.PlaceholderNotifyState: state, syntax.PlaceholderNotifyMesh: mesh,
 	})
-	if spec.JSONBody() {
+	if app.JSONBody() {
 		return webhook.Message{Type: "application/json", Body: []byte(body)}
 	}
 	return webhook.Message{Type: plainText, Body: []byte(body)}

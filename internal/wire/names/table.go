@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Table is the mesh's service discovery table, also called the names table. It maps each app to its service address, ports
@@ -184,7 +185,7 @@ func Build(state *state.State, reports map[string]Reported, previous Table) Tabl
 			if !p.Stopped && p.Leaving == "" && !a.IsIdleBlueGreenCopy(p) {
 				entry.Copies = append(entry.Copies, copyEntry(p, entry.Routed, reports, previous))
 				r, reported := reports[p.Host]
-				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.MayEnd() && previous.Apps[name].Done
+				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && spec.MayEnd(a.Spec) && previous.Apps[name].Done
 			}
 		}
 		t.Apps[name] = entry

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
@@ -333,7 +334,7 @@ func (v View) searchService(app string) (int, bool) {
 }
 
 // Referred returns the service address and the port that a reference such as app:port names.
-func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
+func (v View) Referred(ref syntax.Reference) (netip.Addr, Port, bool) {
 	service, _ := v.Service(state.ServiceOf(ref))
 	_, name := ref.Split()
 	port, ok := service.Port(name)

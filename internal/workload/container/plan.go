@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
 )
@@ -186,7 +187,7 @@ func (p *Plan) addDirectoryMounts(spec workload.Spec, copyDirs CopyDirs) error {
 	for _, v := range spec.Volumes {
 		top, _, _ := strings.Cut(strings.TrimPrefix(v.Path, "/"), "/")
 		if !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path ||
-			slices.Contains([]string{"", "dev", "proc", "sys"}, top) || intent.CheckName(v.Name) != nil {
+			slices.Contains([]string{"", "dev", "proc", "sys"}, top) || syntax.CheckName(v.Name) != nil {
 			return fmt.Errorf("volume %s at %s: the path must be absolute and clean, and outside of /dev, /proc and /sys", v.Name, v.Path)
 		}
 		dirs = append(dirs, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})
@@ -219,7 +220,7 @@ func (p *Plan) shmBind() Bind {
 // addDevices adds the devices, and puts the user into the groups that own them on the host.
 func (p *Plan) addDevices(devices []string) error {
 	for _, device := range devices {
-		source, path := intent.SplitDevice(device)
+		source, path := syntax.SplitDevice(device)
 		groups, err := deviceGroups(source)
 		if errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("this host has no device %s; connect it or load its module, or use place.require to choose hosts that have it", source)

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container/seccomp"
 )
@@ -38,7 +39,7 @@ type Rights struct {
 
 func rightsOf(spec workload.Spec, user image.User) (r Rights, err error) {
 	c := spec.Container
-	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0 || intent.RaisesPriority(c.Ulimits)) {
+	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0 || syntax.RaisesPriority(c.Ulimits)) {
 		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; " +
 			"set run.user, and remove privileged, capabilities, devices, and the ulimits rtprio and nice")
 	}
@@ -56,7 +57,7 @@ func rightsOf(spec workload.Spec, user image.User) (r Rights, err error) {
 
 func capabilitySet(names []string) (set uint64, err error) {
 	for _, name := range names {
-		n, ok := intent.CapabilityNumber(name)
+		n, ok := syntax.CapabilityNumber(name)
 		if !ok {
 			return 0, fmt.Errorf("%q is not a capability that this release knows; upgrade ganglion", name)
 		}
@@ -107,7 +108,7 @@ func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 	for n := range unix.CAP_LAST_CAP + 8 { // newer kernels may have capabilities beyond CAP_LAST_CAP
 		if p.Rights.Declared&^parentCaps&(1<<n) != 0 {
 			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities",
-				intent.CapabilityName(n))
+				syntax.CapabilityName(n))
 		}
 		if bounding&(1<<n) == 0 {
 			s.Add("drop a capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, n).Tolerate(unix.EINVAL)
@@ -134,7 +135,7 @@ func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 	s.Add("set the capabilities", unix.SYS_CAPSET, &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data)
 	for n := range 64 {
 		if ambient&(1<<n) != 0 {
-			s.Add("give the capability "+intent.CapabilityName(n), unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, n)
+			s.Add("give the capability "+syntax.CapabilityName(n), unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, n)
 		}
 	}
 
@@ -155,7 +156,7 @@ func seccompFilterFor(bounding uint64) (*unix.SockFprog, error) {
 	var caps []string
 	for n := range 64 {
 		if bounding&(1<<n) != 0 {
-			caps = append(caps, "CAP_"+intent.CapabilityName(n))
+			caps = append(caps, "CAP_"+syntax.CapabilityName(n))
 		}
 	}
 	code, err := seccomp.Filter(runtime.GOARCH, caps)

@@ -12,15 +12,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/spawn"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // addUlimits adds the system calls that set the limits of run.ulimits. If this process may not raise a hard limit as far
 // as requested, that limit keeps its current value.
 func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(ulimits)) {
-		u, err := intent.ParseUlimit(name, ulimits[name])
+		u, err := syntax.ParseUlimit(name, ulimits[name])
 		var current unix.Rlimit
 		if err == nil {
 			err = unix.Getrlimit(u.Resource, &current)

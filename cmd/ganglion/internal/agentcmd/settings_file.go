@@ -15,9 +15,9 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // defaultConfig is the configuration file that the agent reads by default, if it exists.
@@ -91,7 +91,7 @@ func unknownKeyText(name string) string {
 	for _, s := range knownSettings {
 		keys = append(keys, s.key)
 	}
-	if near := intent.Nearest(name, keys); near != "" {
+	if near := syntax.Nearest(name, keys); near != "" {
 		return fmt.Sprintf("unknown key %q; did you mean %s?", name, near)
 	}
 	return fmt.Sprintf("unknown key %q; known are %s", name, strings.Join(keys, ", "))

@@ -11,8 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/login"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
@@ -38,7 +38,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 	l := &loginCmd{addr: addr, store: login.Open(a.cli.getenv)}
 
 	operator := strings.ToLower(a.cli.getenv("USER"))
-	if intent.CheckName(operator) != nil {
+	if syntax.CheckName(operator) != nil {
 		operator = ""
 	}
 	token, err := admin.CreateToken(ctx, api.TokenRequest{Role: trust.RoleOperator, Can: topology.CanWrite, Name: operator})

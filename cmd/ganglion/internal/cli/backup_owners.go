@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // The mirrors, backups and proofs of a volume belong to the app that stores it. This file lets users name them by any app
@@ -35,7 +36,7 @@ func (c *cli) findVolumeUser(ctx context.Context, t target) volumeUser {
 	}
 
 	u := volumeUser{target: t}
-	if t.copy == "" && intent.CheckName(t.app) == nil {
+	if t.copy == "" && syntax.CheckName(t.app) == nil {
 		u.spec, _ = declared(t.app)
 	}
 	for _, name := range u.spec.Partners() {

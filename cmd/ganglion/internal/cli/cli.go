@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -234,7 +234,7 @@ func checkArgs(check cobra.PositionalArgs) cobra.PositionalArgs {
 
 // checkName refuses a name that no app or host can have, before it is sent.
 func checkName(operation, name string) error {
-	if err := intent.CheckName(name); err != nil {
+	if err := syntax.CheckName(name); err != nil {
 		if hint := nameHint(name); hint != "" {
 			return usagef("%s: %.80q is not a name; %s", operation, name, hint)
 		}

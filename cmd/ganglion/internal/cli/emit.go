@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func emitCommand(c *cli) *cobra.Command {
@@ -18,7 +18,7 @@ needed. A token must be able to write to the whole mesh.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := intent.CheckName(args[0]); err != nil {
+		if err := syntax.CheckName(args[0]); err != nil {
 			return usagef("emit: %v", err)
 		}
 		emitted, err := c.mesh().Emit(cmd.Context(), args[0])

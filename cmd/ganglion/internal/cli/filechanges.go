@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // fileChange returns a heading and a diff for a changed field that holds a file's content, or the source of a file or
@@ -49,7 +50,7 @@ func annotateIgnoredDeletions(intents intent.Intents, diffs []topology.PackageCh
 // contentText returns the content of a declared file as it is written in HCL.
 func contentText(v any) string {
 	text, _ := v.(string)
-	return strings.ReplaceAll(text, intent.LiteralOpen, "$${")
+	return strings.ReplaceAll(text, syntax.LiteralOpen, "$${")
 }
 
 // printFileChange prints the heading and the differences of one changed file or source.

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func imageCommand(c *cli) *cobra.Command {
@@ -41,7 +41,7 @@ Apps get a pushed image at their next apply.`,
 
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if in, ok := c.in.(*os.File); ok && term.IsTerminal(int(in.Fd())) && intent.IsImageName(args[0]) {
+		if in, ok := c.in.(*os.File); ok && term.IsTerminal(int(in.Fd())) && syntax.IsImageName(args[0]) {
 			return usagef("image push: the image comes through standard input: docker save %[1]s | ganglion image push %[1]s", args[0])
 		}
 

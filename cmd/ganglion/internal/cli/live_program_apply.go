@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // resolveProgramName returns the name under which --live deploys a live program and its apps. That is the value of --set, or else the
@@ -24,7 +25,7 @@ func resolveProgramName(command, set, path string, prune bool) (string, error) {
 		return set, checkName(command+": set", set)
 	}
 	abs, err := filepath.Abs(path)
-	if set = strings.ToLower(filepath.Base(abs)); err != nil || intent.CheckName(set) != nil {
+	if set = strings.ToLower(filepath.Base(abs)); err != nil || syntax.CheckName(set) != nil {
 		return "", usagef("%s: %s is no name for a set; give one with --set NAME", command, textfile.QuoteArgForMessage(filepath.Base(abs)))
 	}
 	return set, nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func rootCommand(c *cli) *cobra.Command {
@@ -79,7 +79,7 @@ func helpOrUnknown(cmd *cobra.Command, args []string) error {
 func unknownCommandText(cmd *cobra.Command, name string) string {
 	line := fmt.Sprintf("%s: unknown command %q; see %s --help", cmd.CommandPath(), name, cmd.CommandPath())
 	if near := cmd.SuggestionsFor(name); len(near) > 0 {
-		slices.SortStableFunc(near, func(a, b string) int { return intent.Distance(name, a) - intent.Distance(name, b) })
+		slices.SortStableFunc(near, func(a, b string) int { return syntax.Distance(name, a) - syntax.Distance(name, b) })
 		line = fmt.Sprintf("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), name, strings.Join(near, " or "))
 	}
 	return line

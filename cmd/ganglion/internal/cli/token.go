@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
@@ -204,7 +204,7 @@ func revokeToken(ctx context.Context, c *cli, id string) (t api.TokenInfo, err e
 	if whole, err := trust.ParseToken(id); err == nil {
 		id = whole.ID
 	}
-	if intent.CheckName(id) != nil { // the error must not print the argument, which may be a damaged token
+	if syntax.CheckName(id) != nil { // the error must not print the argument, which may be a damaged token
 		return t, usagef("revoke token: the argument is neither a token nor the id of one; ganglion token list shows the ids")
 	}
 	return c.mesh().RevokeToken(ctx, id)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // argsHint returns advice for a command that got the wrong number of arguments, if the mistake looks like the syntax of
@@ -52,9 +52,9 @@ func nameHint(name string) string {
 	switch {
 	case filepath.Ext(name) == ".hcl":
 		return "it is a file: name an app that the file declares; ganglion status lists the apps"
-	case intent.CheckName(owner) == nil && isNumber(number):
+	case syntax.CheckName(owner) == nil && isNumber(number):
 		return "it is a copy: name its app, " + owner
-	case intent.CheckName(strings.ToLower(name)) == nil:
+	case syntax.CheckName(strings.ToLower(name)) == nil:
 		return "names are in lower case: write " + strings.ToLower(name)
 	}
 	return ""

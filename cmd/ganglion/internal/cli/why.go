@@ -14,9 +14,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func whyCommand(c *cli) *cobra.Command {
@@ -49,7 +49,7 @@ and among those the most recent first.`,
 }
 
 func isHost(ctx context.Context, c *cli, name string) bool {
-	if intent.CheckName(name) != nil {
+	if syntax.CheckName(name) != nil {
 		return false
 	}
 	hosts, _ := c.mesh().Stale().Hosts(ctx) // on error the list is empty, so the answer is false

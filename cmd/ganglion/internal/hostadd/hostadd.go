@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Config describes one run of ganglion add.
@@ -106,7 +106,7 @@ func parseHosts(words []string) (machines []plan.Machine, err error) {
 	for _, word := range words {
 		m := plan.Machine{Destination: word}
 		if name, dest, named := strings.Cut(word, "="); named {
-			if err := intent.CheckName(name); err != nil {
+			if err := syntax.CheckName(name); err != nil {
 				return nil, err
 			}
 			m.Wanted, m.Destination = name, dest

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	described "github.com/ganglion-mesh/ganglion/internal/lib/fields"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Extension is the Compose key that holds ganglion's own settings in a project, a service, a volume or a mount. Its entries
@@ -137,7 +138,7 @@ func booleanShortSyntax(key string) func(*document, *Node) {
 // looksLikeGanglionKey reports whether an x- key is meant for ganglion: it begins with x-ganglion, or looks like a typo of that.
 func looksLikeGanglionKey(key string) bool {
 	key = strings.ToLower(key)
-	return strings.HasPrefix(key, Extension) || intent.Nearest(key, []string{Extension}) != ""
+	return strings.HasPrefix(key, Extension) || syntax.Nearest(key, []string{Extension}) != ""
 }
 
 // suggestXGanglionKey returns a hint such as "x-ganglion: {backup: …}" for a key that belongs below x-ganglion, such as

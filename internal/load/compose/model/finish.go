@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // finish applies the profiles and the defaults to the merged files, and checks their references.
@@ -252,7 +252,7 @@ func (c *referenceChecker) checkDependency(s, e *Node) bool {
 		return true
 	case c.all[e.Key] == nil:
 		remedy := "add the service, or remove the dependency"
-		if near := intent.Nearest(e.Key, slices.Sorted(maps.Keys(c.all))); near != "" {
+		if near := syntax.Nearest(e.Key, slices.Sorted(maps.Keys(c.all))); near != "" {
 			remedy = "did you mean " + clip.Quoted(near) + "?"
 		}
 		c.fail(e.Pos, "service %s depends on %s, which the project does not have; %s", s.displayKey(), e.displayKey(), remedy)

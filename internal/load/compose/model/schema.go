@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 type kind int
@@ -283,7 +283,7 @@ func (p *Project) prune(n *Node, s *valueSchema, service string, path []string) 
 		inner, below := s.child(e.Key), append(slices.Clip(path), e.displayKey())
 		switch {
 		case inner == nil && len(p.Unknown) < maxWarnings:
-			near := cmp.Or(s.suggestXGanglionKey(e.Key), intent.Nearest(e.Key, slices.Sorted(maps.Keys(s.fields))))
+			near := cmp.Or(s.suggestXGanglionKey(e.Key), syntax.Nearest(e.Key, slices.Sorted(maps.Keys(s.fields))))
 			p.Unknown = append(p.Unknown, UnknownKey{Pos: e.Pos, Service: service, Path: strings.Join(below, "."), Near: near})
 		case inner == nil:
 		case s == schema().fields["services"]:

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Machine holds the facts that an inspection has found at an ssh destination.
@@ -138,7 +138,7 @@ func (s Step) checkName(mesh Mesh, earlier []Step) error {
 	switch {
 	case s.Wanted != "" && s.Wanted != s.Name:
 		return fmt.Errorf("it is named %s, not %s; %s", s.Name, s.Wanted, rename)
-	case s.Join && intent.CheckName(s.Name) != nil:
+	case s.Join && syntax.CheckName(s.Name) != nil:
 		return fmt.Errorf("%.80q cannot name a host; %s", s.Name, rename)
 	case s.Join && taken:
 		return fmt.Errorf("the mesh has a host named %s; if this machine replaces it, run ganglion remove %[1]s --force first, or else %s", s.Name, rename)

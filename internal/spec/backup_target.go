@@ -1,0 +1,20 @@
+package spec
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// SecretsOfTarget returns the names of the secrets that the target uses, sorted.
+func SecretsOfTarget(t intent.BackupTarget) []string {
+	names := slices.AppendSeq([]string{t.Password, t.SSHKey}, maps.Values(t.Secrets))
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// IsLocalTarget reports whether the repository is a local path, which each host resolves in its own file system.
+func IsLocalTarget(t intent.BackupTarget) bool { return strings.HasPrefix(t.Repository, "/") }

@@ -1,0 +1,2 @@
+// Package syntax parses and checks the strings in declarations: names, placeholders, signals, capabilities and addresses.
+package syntax

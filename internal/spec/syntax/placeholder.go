@@ -1,0 +1,108 @@
+package syntax
+
+import (
+	"fmt"
+	"strings"
+)
+
+// The names of placeholders. PortPlaceholder is a prefix, which the name of a port follows. The prefixes SecretPlaceholder
+// and AppPlaceholder are declared elsewhere.
+const (
+	PlaceholderCopy     = "copy.n"
+	PlaceholderHostName = "host.name"
+	PlaceholderHostAddr = "host.addr"
+	PlaceholderStateDir = "state.dir" // the copy's $STATE_DIR
+	PortPlaceholder     = "port."
+)
+
+// LiteralOpen is the escape sequence for a literal "${" in Go and JSON declarations. HCL's usual escape, $${, works only in
+// HCL files.
+const LiteralOpen = "${$}{"
+
+// Placeholders returns the names between ${ and } in s, in order: "port.http",
+// "copy.n", "host.name", "host.addr", "state.dir" or "app.db.pg". Anything else after ${
+// is an error, except in LiteralOpen.
+func Placeholders(s string) ([]string, error) {
+	var names []string
+	_, err := Expand(s, func(name string) (string, error) {
+		names = append(names, name)
+		return "", nil
+	})
+	return names, err
+}
+
+// Expand replaces each placeholder in s with the text that the callback returns for the placeholder's name. The inserted
+// text is not expanded again.
+func Expand(s string, value func(name string) (string, error)) (string, error) {
+	return ExpandWith(s, CheckPlaceholder, value)
+}
+
+func ExpandWith(s string, check func(name string) error, lookup func(name string) (string, error)) (string, error) {
+	var out strings.Builder
+	for {
+		head, rest, found := strings.Cut(s, "${")
+		out.WriteString(head)
+		if !found {
+			return out.String(), nil
+		}
+
+		if strings.HasPrefix(s[len(head):], LiteralOpen) {
+			out.WriteString("${")
+			s = s[len(head)+len(LiteralOpen):]
+			continue
+		}
+
+		name, tail, closed := strings.Cut(rest, "}")
+		if !closed {
+			return "", fmt.Errorf("the placeholder %s has no closing }", Quote("${"+rest))
+		}
+		if err := check(name); err != nil {
+			return "", err
+		}
+
+		v, err := lookup(name)
+		if err != nil {
+			return "", fmt.Errorf("fill ${%s}: %w", name, err)
+		}
+		out.WriteString(v)
+		s = tail
+	}
+}
+
+// CheckPlaceholder returns an error unless ${name} is a valid placeholder.
+func CheckPlaceholder(name string) error {
+	switch name {
+	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir, PlaceholderFilesDir:
+		return nil
+	}
+	for _, prefix := range []string{PortPlaceholder, SecretPlaceholder} {
+		if rest, ok := strings.CutPrefix(name, prefix); ok && CheckName(rest) == nil {
+			return nil
+		}
+	}
+	if _, ok := ParseSecretValue(name); ok {
+		return nil
+	}
+	if _, _, ok := ParseReference(name); ok {
+		return nil
+	}
+
+	if strings.HasPrefix(name, AppPlaceholder) {
+		return fmt.Errorf("unknown placeholder %s: write ${app.NAME.PORT} with the names of an app and of its port, "+
+			"or ${app.NAME.PORT.host} or ${app.NAME.PORT.port}", Quote("${"+name+"}"))
+	}
+	if name == "STATE_DIR" {
+		return fmt.Errorf("unknown placeholder %s: write ${state.dir}", Quote("${"+name+"}"))
+	}
+	return fmt.Errorf("unknown placeholder %s: %s", Quote("${"+name+"}"), placeholderHelp)
+}
+
+// placeholderHelp is the hint for an unknown placeholder. It lists the valid ones, and shows how to expand environment
+// variables, since a command runs without a shell.
+const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME}, ${copy.n}, ${host.name}, ${host.addr}, ${files.dir} and ${state.dir}; ` +
+	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]; a literal ${ is $${ in HCL, ${$}{ in JSON`
+
+// PortEnv is the environment variable that carries the port of that name.
+func PortEnv(port string) string {
+	return "PORT_" + strings.ToUpper(strings.ReplaceAll(port, "-", "_"))
+}
