@@ -24,7 +24,7 @@ linters:
     depguard:
       rules:
         pure:
-          files: ["**/consensus/topology/*.go", "**/consensus/planner/*.go", "**/intent/expr/*.go", "**/intent/cron/*.go", "**/workload/*.go", "**/reflexes/*.go", "!$test"]
+          files: ["**/consensus/state/*.go", "**/consensus/topology/*.go", "**/consensus/planner/*.go", "**/spec/expr/*.go", "**/spec/cron/*.go", "**/workload/*.go", "**/reflexes/*.go", "!$test"]
           deny:
             - {pkg: net$, desc: pure packages do no I/O}
             - {pkg: net/http, desc: pure packages do no I/O}

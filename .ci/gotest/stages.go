@@ -37,7 +37,7 @@ const missionTest = "TestMission"
 
 // missionPackages hold the concurrent code of gossip, Raft, reflexes and events.
 var missionPackages = []string{
-	"gossip", "consensus", "events", "reflexes/senses",
+	"gossip", "consensus", "events", "internal/eventlog", "reflexes/senses",
 	"internal/copies", "agent/internal/leader", "internal/mesh", "internal/eventlog/natsserver", "agent/internal/reflexer",
 }
 
@@ -47,8 +47,8 @@ const virtualAgents = "integration/virtual"
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
 // and run compilers.
 var purePackages = []string{
-	virtualAgents, "consensus/topology", "consensus/planner", "internal/live/decide", "integration/repository", "examples", ".ci/gotest",
-	"intent", "internal/load/compose", "internal/load/compose/model", "internal/spec/cron", "internal/spec/expr", "intent/hcl", "reflexes", "internal/workload", "internal/packages/image",
+	virtualAgents, "consensus/state", "consensus/topology", "consensus/planner", "internal/live/decide", "integration/repository", "examples", ".ci/gotest",
+	"intent", "internal/spec", "internal/load/compose", "internal/load/compose/model", "internal/spec/cron", "internal/spec/expr", "intent/hcl", "reflexes", "internal/workload", "internal/packages/image",
 	"internal/network/floating", "internal/mesh/freeze", "internal/mesh/leases", "internal/wire/names", "internal/wire/reach", "internal/dashboard/overview",
 	"internal/troubles/alerts", "internal/ingress/errorrate", "internal/troubles",
 }

@@ -38,10 +38,10 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a migration has a deadline", File: "consensus/planner/copy_health.go", Old: "c.app.deadline && !c.isSpared()", New: "c.app.deadline"},
 	{Name: "a migration that ends late flaps", File: "consensus/planner/copy_health.go", Old: "lapsed := c.obs", New: "lapsed := true || c.obs"},
 	{
-		Name: "shared volumes get no surge copy", File: "consensus/topology/model_rollout.go",
+		Name: "shared volumes get no surge copy", File: "consensus/state/model_rollout.go",
 		Old: "(!a.KeepsData() || a.canShareVolumesWithSurge())", New: "!a.KeepsData()",
 	},
-	{Name: "stop-first gets a surge copy", File: "consensus/topology/model_rollout.go", Old: "a.Spec.Update.Order != intent.OrderStopFirst &&", New: ""},
+	{Name: "stop-first gets a surge copy", File: "consensus/state/model_rollout.go", Old: "a.Spec.Update.Order != intent.OrderStopFirst &&", New: ""},
 	{
 		Name: "a copy that died is well again", File: "consensus/planner/copy_health.go",
 		Old: "return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())", New: "return c.Version == c.app.Version && c.isFailing()",
@@ -128,11 +128,11 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "lost hosts prove a stage", File: "consensus/planner/rule_stages.go", Old: "return !ok || !h.reporting", New: "return !ok || h == nil"},
 	{Name: "trouble is not heard", File: "consensus/planner/rule_stages.go", Old: "o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != \"\"", New: "false"},
 	{
-		Name: "an act is not held against its stage", File: "consensus/topology/rule_stages.go",
+		Name: "an act is not held against its stage", File: "consensus/state/rule_stages.go",
 		Old: "if why := ed.state.WhyRuleMayNotAct(ref, host); why != \"\" {", New: "if why := ed.state.WhyRuleMayNotAct(ref, host); false && why != \"\" {",
 	},
 	{
-		Name: "what was taken back acts on", File: "consensus/topology/rule_stages.go",
+		Name: "what was taken back acts on", File: "consensus/state/rule_stages.go",
 		Old: "case ReachAll:\n		return true", New: "case ReachAll, ReachTaken:\n		return true",
 	},
 	{

@@ -34,20 +34,20 @@ func (s *State) FillInComputedFields(c Command) Command {
 func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 	put.Intents = s.withStoredRollback(put.Intents)
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
-	for _, spec := range put.Intents.Apps {
-		put.Versions[spec.Name] = s.VersionOf(spec)
-		put.Refers = put.Refers || len(spec.References()) > 0
-		put.Literal = put.Literal || spec.HasLiteral()
-		put.Wide = put.Wide || spec.WideForms()
-		put.Cron = put.Cron || cron.UsesExtendedSyntax(spec.Schedule)
-		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.UsesLabelIndexSyntax)
-		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
-		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
-		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
-		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, spec.Cordons)
-		put.RuleForms = put.RuleForms || slices.ContainsFunc(spec.Reflexes, needsBatchLevel)
-		put.RunsOnce = put.RunsOnce || spec.RunsOnce()
-		backup, _ := spec.Backup()
+	for _, app := range put.Intents.Apps {
+		put.Versions[app.Name] = s.VersionOf(app)
+		put.Refers = put.Refers || len(app.References()) > 0
+		put.Literal = put.Literal || app.HasLiteral()
+		put.Wide = put.Wide || app.WideForms()
+		put.Cron = put.Cron || cron.UsesExtendedSyntax(app.Schedule)
+		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(app.Place.Require, app.Place.Prefer), expr.UsesLabelIndexSyntax)
+		put.Bodies = put.Bodies || slices.ContainsFunc(app.Reflexes, intent.Reflex.HasBody)
+		put.Units = put.Units || slices.ContainsFunc(app.Reflexes, intent.Reflex.NamesUnit)
+		put.Conditions = put.Conditions || slices.ContainsFunc(app.Reflexes, conditionUsesSizeOrRequests)
+		put.Cordons = put.Cordons || slices.ContainsFunc(app.Reflexes, spec.Cordons)
+		put.RuleForms = put.RuleForms || slices.ContainsFunc(app.Reflexes, needsBatchLevel)
+		put.RunsOnce = put.RunsOnce || app.RunsOnce()
+		backup, _ := app.Backup()
 		put.FileTests = put.FileTests || scratchcopy.TestsFiles(backup.Verify)
 	}
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)

@@ -14,7 +14,7 @@ import (
 func TestPackageLevelRegexpsAreCompiledLazilyAndAreValid(t *testing.T) {
 	checked := 0
 	for dir, files := range sources(t) {
-		if strings.HasSuffix(dir, "test") || withinAny(dir, []string{"integration/", "examples/"}) {
+		if strings.HasSuffix(dir, "test") || within(dir, "integration/ examples/") {
 			continue
 		}
 		for _, call := range packageLevelCalls(files) {
