@@ -377,7 +377,7 @@ func TestReportWithUnknownFieldsIsAccepted(t *testing.T) {
 }
 
 func TestAccessMatrixCoversEveryRoute(t *testing.T) {
-	src, err := os.ReadFile("server/routes.go")
+	src, err := os.ReadFile("internal/server/routes.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func TestMeshLevelNeverFalls(t *testing.T) {
 
 // A field is found wherever a command carries it, and only if it is set.
 func TestCommandFieldsThatNeedANewerFeatureLevelAreDetected(t *testing.T) {
-	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"Command.Thaw"}}}}
+	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"state.Command.Thaw"}}}}
 	check := func(path string) Command {
 		a := intent.App{Name: "web", Checks: []intent.Check{{Type: "http", Path: path}}}
 		return Command{Restore: &Restore{Apps: []App{{Versions: map[string]intent.App{"v": a}}}}}

@@ -25,28 +25,28 @@ func emptiedLists() map[string][]Command {
 		{RecordLabels: &RecordLabels{Hosts: []HostLabels{{Host: "last", ID: "id-last", Labels: map[string]string{}}}}},
 	}
 	return map[string][]Command{
-		"Host.Labels":       noLabels,
-		"HostLabels.Labels": noLabels,
+		"state.Host.Labels":       noLabels,
+		"state.HostLabels.Labels": noLabels,
 		"state.stateSnapshot.Images": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
 			{NameImage: &NamedImage{Name: "web"}},
 		},
-		"NamedImage.Owner": {
+		"state.NamedImage.Owner": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}, Owner: Rights{Apps: []string{}}}},
 		},
 		"state.stateSnapshot.Signing": {
 			{SetSigning: &SetSigning{Trust: &SigningKey{Name: "a", Key: "key"}}},
 			{SetSigning: &SetSigning{Distrust: "a"}},
 		},
-		"Trust.Rotation": {
+		"state.Trust.Rotation": {
 			{RotateGossip: &RotateGossipKey{Key: make([]byte, GossipKeyBytes)}},
 			{RotateGossip: &RotateGossipKey{After: 1}},
 			{RotateGossip: &RotateGossipKey{After: 2}},
 		},
-		"TokenTerms.Rights": {
+		"state.TokenTerms.Rights": {
 			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
 		},
-		"ProgramSpec.Rights": {
+		"state.ProgramSpec.Rights": {
 			{
 				PutProgram: &PutProgram{
 					Spec: ProgramSpec{

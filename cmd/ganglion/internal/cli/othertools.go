@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -186,7 +185,7 @@ func (c *cli) flagError(cmd *cobra.Command, err error) error {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
 	}
-	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && errors.Is(err, strconv.ErrSyntax) && bad.GetFlag().Value.Type() != "bool" {
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && strings.Contains(bad.GetFlag().Value.Type(), "int") {
 		return usagef("%s: --%s %.40q: want a number: %s", cmd.CommandPath(), bad.GetFlag().Name, bad.GetValue(), bad.GetFlag().Usage)
 	}
 	return usagef("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())
