@@ -120,7 +120,7 @@ func (u *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr
 
 // run advertises another address when the current one leaves this host's interfaces, until ctx ends.
 func (u *advertisedAddressUpdater) run(ctx context.Context) error {
-	if u.cfg.Seams.Network != nil {
+	if u.cfg.seams().Network != nil {
 		return waitForContextEnd(ctx) // the addresses of a simulated network are on no interface
 	}
 

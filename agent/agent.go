@@ -74,7 +74,7 @@ func New(cfg Config) (_ *Agent, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if err := checkMounted(cfg.DataDir, cfg.Seams.fstabPath()); err != nil {
+	if err := checkMounted(cfg.DataDir, cfg.seams().FstabPath()); err != nil {
 		return nil, err
 	}
 

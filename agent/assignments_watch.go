@@ -205,7 +205,7 @@ func (w *assignmentWatch) accept(assigned state.HostAssignments) error {
 		return err
 	}
 
-	if accepted := w.cfg.Seams.Accept; accepted != nil {
+	if accepted := w.cfg.seams().Accept; accepted != nil {
 		accepted(assigned)
 	}
 	if !same {

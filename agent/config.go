@@ -2,7 +2,6 @@ package agent
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -10,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -19,20 +17,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/internal/eventlog"
-	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/network/floating"
+	"github.com/ganglion-mesh/ganglion/internal/seams"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
-	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
 
-// Config is the agent's configuration: the keys of agent.hcl, and the parts that tests replace.
+// Config is the agent's configuration: the keys of agent.hcl. A zero field has the key's default.
 type Config struct {
 	Name      string   // host name, unique in the mesh; default: the enrolled name, else the first label of the hostname
 	DataDir   string   // directory of the agent's state; default /var/lib/ganglion
@@ -78,12 +74,11 @@ type Config struct {
 	// ReflexAddresses lists the networks in which a reflex rule may give this host a floating IP address. It maps each
 	// network to the interface to use, such as 10.0.0.0/24 to eth0.
 	ReflexAddresses map[string]string
-	Lease           state.Timers // the lease timers of singletons; default state.DefaultTimers
 
 	// NATSStream keeps events in a JetStream stream. The stream is on the voters, or on the external servers if the NATS
 	// field lists any.
 	NATSStream       bool
-	NATSStreamBounds eventlog.StreamBounds
+	NATSStreamBounds events.StreamBounds
 
 	ArtifactCache int64 // size limit of the package cache in bytes, apart from needed packages; default 10 GiB
 	ArtifactRate  int64 // bytes a second at which packages are fetched; 0: unbounded
@@ -95,8 +90,8 @@ type Config struct {
 	// {"/usr/bin/ganglion", "collector"}. The default is this program, if it has called RunHelper. Without a collector,
 	// copies write directly to their log files, so a copy could erase its own log.
 	Collector []string
-	Seams     Seams
 
+	seamsField
 	nameIsHostname   bool           // Name was not configured
 	addressMayChange bool           // Advertise was found by the agent, and may change while it runs
 	natsTLS          *tls.Config    // TLS configuration that trusts the CAs in the file NATSCA
@@ -114,64 +109,10 @@ type Ports struct {
 	NATSCluster int `json:"nats_cluster"` // default 6222
 }
 
-// Seams are the parts that tests of whole meshes replace. All are unset in production.
-type Seams struct {
-	Network Network         // replaces TCP for listening on and dialling mesh ports
-	Gossip  GossipTransport // replaces the network transport of gossip
-	Driver  workload.Driver
-	Local   net.Listener                // replaces the Unix socket of the local API; the agent closes it
-	Accept  func(state.HostAssignments) // called with all accepted assignments, in order, before they are applied
-	// Serve simulates a voter that serves wrong assignments. If it returns true, the voter at once sends the returned
-	// assignments to the given host.
-	Serve func(host string) (state.HostAssignments, bool)
-	Lead  func(leads bool) // called when this host gains or loses leadership
-	// BootClock returns the kernel's boot id and the uptime, including suspension.
-	BootClock func() (boot string, up time.Duration)
-	// Interfaces fakes the kernel calls that add floating IP addresses to network interfaces and remove them.
-	Interfaces floating.Kernel
-	// HostStops reports whether the host is shutting down. If it is nil, the agent asks PID 1.
-	HostStops func() bool
-	// AgentStops reports whether the agent is being stopped rather than restarted. If it is nil, the agent asks PID 1.
-	AgentStops func() bool
-	NoNATS     bool // no embedded server and no publisher
-	// NoWatch polls files instead of watching them, and turns the disk watch off. Tests in virtual time need this, because
-	// their clock stands still while a goroutine waits for the kernel.
-	NoWatch bool
-	// WatchDisk keeps the disk watch on in spite of NoWatch.
-	WatchDisk bool
-	// Disk is called before each disk health check. A test can block in it to simulate a hung disk, or return a write error.
-	Disk     func() error
-	Fstab    string // in place of /etc/fstab
-	Hostname string // in place of the kernel's hostname
-	Arch     string // in place of the architecture of a host with Driver
-	// RunProgram replaces the sandbox that runs live programs, which are user programs that compute declarations. It
-	// receives the bytes of the executable and the program's input.
-	RunProgram func(program, view []byte) (output []byte, err error)
-	// CertificateLife is the validity period of the host certificates that this host signs; default 90 days.
-	CertificateLife time.Duration
-	// ClockError simulates a wrong wall clock. The offset applies to the time in this host's reports and to certificate
-	// validation.
-	ClockError time.Duration
-	// Fault is called before a part of the agent works on an input. A test panics in it.
-	Fault func(part string, input any)
-	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and senses.
-	Sample func(peerapi.SampleRequest) peerapi.Samples
-	// Inspect fakes the answers about the users, programs and directories of the host.
-	Inspect func(peerapi.InspectRequest) peerapi.Inspection
-	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
-	// or Driver, in which no ingress process runs.
-	Traffic func(proxy.Table) []proxy.Traffic
-	// Routes is called with each new routing table of the ingress. It is for the same tests as Traffic.
-	Routes func(proxy.Table)
-	// DialCopy replaces TCP for the checks of copies that use the host's network.
-	DialCopy func(ctx context.Context, port string) (net.Conn, error)
-	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
-	Reboot, Upgrade MaintenanceFunc
-}
+// seamsField holds the parts that tests replace.
+type seamsField = hidden.Field[seams.Seams]
 
-func (s *Seams) fstabPath() string { return cmp.Or(s.Fstab, "/etc/fstab") }
-
-func (s *Seams) arch() string { return cmp.Or(s.Arch, runtime.GOARCH) }
+func (c *Config) seams() *seams.Seams { return hidden.In(c) }
 
 // DefaultPorts are the ports of a host that runs one agent.
 func DefaultPorts() Ports {
@@ -179,9 +120,9 @@ func DefaultPorts() Ports {
 }
 
 // network returns the network of the mesh port.
-func (c *Config) network() Network {
-	if c.Seams.Network != nil {
-		return c.Seams.Network
+func (c *Config) network() seams.Network {
+	if c.seams().Network != nil {
+		return c.seams().Network
 	}
 	return mesh.TCP{}
 }
@@ -189,8 +130,8 @@ func (c *Config) network() Network {
 // bootClock returns the clock on which leases expire. The clock returns the id of the current boot and the time since that
 // boot.
 func (c *Config) bootClock() func() (string, time.Duration) {
-	if c.Seams.BootClock != nil {
-		return c.Seams.BootClock
+	if c.seams().BootClock != nil {
+		return c.seams().BootClock
 	}
 	return bootclock.Read
 }
@@ -262,7 +203,7 @@ func (c *Config) validate() error {
 	if err := state.HostPaths(c.HostPaths).Check(); err != nil {
 		return err
 	}
-	return c.Lease.Check()
+	return c.seams().Lease.Check()
 }
 
 func (c *Config) checkName() error {
@@ -278,7 +219,7 @@ func (c *Config) fillDefaults() error {
 		if err != nil {
 			return fmt.Errorf("read hostname: %w; set name", err)
 		}
-		first, _, _ := strings.Cut(cmp.Or(c.Seams.Hostname, host), ".")
+		first, _, _ := strings.Cut(cmp.Or(c.seams().Hostname, host), ".")
 		c.Name, c.nameIsHostname = strings.ToLower(first), true
 	}
 
@@ -294,8 +235,8 @@ func (c *Config) fillDefaults() error {
 	if c.PortRange == [2]int{} {
 		c.PortRange = [2]int{20000, 29999}
 	}
-	if c.Lease == (state.Timers{}) {
-		c.Lease = state.DefaultTimers()
+	if c.seams().Lease == (state.Timers{}) {
+		c.seams().Lease = state.DefaultTimers()
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

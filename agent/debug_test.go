@@ -45,7 +45,7 @@ func TestDebugArchiveContainsNoSecrets(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) {
 		c.AllowRun, c.Logger = true, slog.New(slog.NewTextHandler(log, nil))
 		c.NATS = []string{"nats://user:" + canary + "-nats@" + refusing.Listener.Addr().String()}
-		c.Seams.RunProgram = func(_, _ []byte) ([]byte, error) { return nil, errors.New(canary + "-live") }
+		c.seams().RunProgram = func(_, _ []byte) ([]byte, error) { return nil, errors.New(canary + "-live") }
 	})
 	t.Cleanup(func() { _ = secretfiles.RemoveAll(h.cfg.DataDir) })
 	token := h.init(t)

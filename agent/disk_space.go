@@ -26,7 +26,7 @@ const raftLogFile = dirRaft + "/raft/log.db"
 func (m *meshMember) newDiskSpaceMonitor() *diskwatch.DiskMonitor {
 	return diskwatch.New(diskwatch.Config{
 		Dir: m.store.dir, Grows: []string{m.store.path(raftLogFile)}, Changed: m.diskStateChanged, Logger: m.log,
-		Low: func(lacks int64) { m.cache.packages.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.Seams.Disk,
+		Low: func(lacks int64) { m.cache.packages.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.seams().Disk,
 	})
 }
 

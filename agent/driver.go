@@ -54,7 +54,7 @@ type processOrSystemdDriver interface {
 // openDriver opens the configured driver. auto means systemd if that is PID 1 and the agent is
 // root, else process.
 func openDriver(cfg *Config) (hostDriver, error) {
-	if d := cfg.Seams.Driver; d != nil {
+	if d := cfg.seams().Driver; d != nil {
 		apps := filepath.Join(cfg.DataDir, dirApps)
 		kept := removed.Open(apps)
 		dirs, ok := d.(workload.Dirs)
@@ -62,7 +62,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 			dirs = volumes.DefaultDirLayout{Apps: apps, Removed: kept}
 		}
 		return hostDriver{
-			name: "test", driver: d, canSwitchUser: true, imageArch: cfg.Seams.arch(), run: waitForContextEnd, close: func() error { return nil },
+			name: "test", driver: d, canSwitchUser: true, imageArch: cfg.seams().Architecture(), run: waitForContextEnd, close: func() error { return nil },
 			removed: kept, dirs: dirs, setNeighbours: func(container.HostsEntriesFunc) {},
 		}, nil
 	}

@@ -40,7 +40,7 @@ func (m *meshMember) newJoinPort(addressUpdater *advertisedAddressUpdater) *enro
 // addrsForJoinRequest returns the IP addresses that this host sends in the fields Addrs and Advertise of its trust.JoinRequest. addrs
 // are the addresses of its interfaces. advertise is set only if the advertised address is fixed.
 func (c *Config) addrsForJoinRequest() (addrs []netip.Addr, advertise netip.Addr) {
-	if c.Seams.Network != nil {
+	if c.seams().Network != nil {
 		return nil, advertise
 	}
 	if !c.addressMayChange {

@@ -22,7 +22,7 @@ func (m *meshMember) loadFreezeState() (err error) {
 	if m.self.Worker() {
 		requestFile = ""
 	}
-	if m.cfg.Seams.NoWatch {
+	if m.cfg.seams().NoWatch {
 		watch = nil
 	}
 

@@ -21,7 +21,7 @@ func (m *meshMember) newHostPathsGuard() *hostpaths.Guard {
 	if m.driver.name == "systemd" {
 		forbiddenDirs["/var/lib/private"], forbiddenDirs[systemd.BindStagingDir] = 0o700, 0o700
 	}
-	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Driver == nil {
+	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.seams().Driver == nil {
 		if dir, err := d.SecretFiles().Dir(workload.CopyID{App: "app"}); err == nil {
 			// Forbid mounts of the directory tree that holds all secret files. The mode is used to create that directory if
 			// it is missing.

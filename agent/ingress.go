@@ -14,7 +14,7 @@ import (
 func (m *meshMember) newIngress(directory *network.ServiceDirectory) *ingress.Manager {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
-		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Routes: m.cfg.Seams.Routes, Logger: m.log,
+		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.seams().Traffic, Routes: m.cfg.seams().Routes, Logger: m.log,
 		Rerouted: func() { wakeup.Send(m.failing.Changed) },
 		Reported: func(fault string) {
 			m.warnings.Set(troubles.HostIngress, "ingress", fault)
@@ -25,7 +25,7 @@ func (m *meshMember) newIngress(directory *network.ServiceDirectory) *ingress.Ma
 	if net.ParseIP(m.cfg.Bind).IsLoopback() {
 		cfg.Bind = m.cfg.Bind
 	}
-	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Network == nil && m.cfg.Seams.Driver == nil {
+	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.seams().Network == nil && m.cfg.seams().Driver == nil {
 		cfg.Driver, cfg.Files = m.driver.driver, d.SecretFiles()
 		cfg.LogFile = func(id workload.CopyID) string {
 			_, stderr := m.driver.outputs.Paths(id)

@@ -13,7 +13,7 @@ import (
 
 // inspect answers the leader's question whether this host can run some programs, and has files in some directories.
 func (m *meshMember) inspect(req peerapi.InspectRequest) (answer peerapi.Inspection) {
-	switch seams := m.cfg.Seams; {
+	switch seams := m.cfg.seams(); {
 	case seams.Inspect != nil:
 		return seams.Inspect(req)
 	case seams.Driver != nil: // its programs are not those of this machine

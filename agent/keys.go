@@ -1,14 +1,10 @@
 package agent
 
 import (
-	"cmp"
-	"time"
-
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
-	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // newKeyManager builds the part that renews this host's certificate and follows rotations of the gossip key.
@@ -19,13 +15,8 @@ func newKeyManager(m *meshMember, onHostRemoved func(state.HostAssignments) erro
 	}
 	return keys.New(keys.Config{
 		Mesh: m.membership(), Assignments: m.assignments, Notes: m.warnings, Ring: m.ring, Invite: m.invite,
-		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLifetime(), Now: m.cfg.Seams.now(),
+		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.seams().CertificateLifetime(), Now: m.cfg.seams().Now(),
 		Leading: m.leader.Leading, Farewell: onHostRemoved, Changed: func() { wakeup.Send(m.reportNow) },
 		Emit: m.events.emit, Logger: m.log,
 	})
 }
-
-func (s *Seams) certificateLifetime() time.Duration { return cmp.Or(s.CertificateLife, trust.HostLife) }
-
-// now returns the time on this host's wall clock.
-func (s *Seams) now() time.Time { return time.Now().Add(s.ClockError) }

@@ -12,12 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
-// MaintenanceFunc reboots or upgrades this host when its turn comes in "ganglion reboot" or "ganglion upgrade". It returns
-// nil once the work has started. An error fails the whole operation. Each run of the agent calls it at most once per
-// instruction, so a restarted agent repeats a pending instruction. If the upgrade was rolled back, the repeated call returns
-// the reason.
-type MaintenanceFunc func(context.Context, state.MaintenanceOrder) error
-
 // newMaintenanceRunner builds the component that reboots or upgrades this host when the leader asks for it. The package
 // cache must be open.
 func (m *meshMember) newMaintenanceRunner() *maintenance.Runner {
@@ -46,7 +40,7 @@ func (c *Config) maintenanceStepIfAllowed(key string, allowed bool, step mainten
 // of its kernel, so the time at which its PID 1 started is added.
 func hostBootID(cfg *Config) string {
 	boot, _ := cfg.bootClock()()
-	if boot == "" || cfg.Seams.BootClock != nil {
+	if boot == "" || cfg.seams().BootClock != nil {
 		return boot
 	}
 	const startTime = 19 // index of starttime in /proc/PID/stat, counted after the command name
@@ -58,8 +52,8 @@ func hostBootID(cfg *Config) string {
 }
 
 func rebootStep(cfg *Config) maintenance.Step {
-	if cfg.Seams.Reboot != nil {
-		return maintenance.Step{Do: cfg.Seams.Reboot}
+	if cfg.seams().Reboot != nil {
+		return maintenance.Step{Do: cfg.seams().Reboot}
 	}
 	if _, err := os.Stat(pid1.Socket); err != nil || os.Geteuid() != 0 {
 		return maintenance.Step{Refusal: "a reboot needs systemd and an agent that runs as root; drain the host and reboot it by hand"}
@@ -70,7 +64,7 @@ func rebootStep(cfg *Config) maintenance.Step {
 // installedPackageFormat returns the format of the package that ganglion was installed from, deb or rpm. It is empty if this
 // host does not upgrade itself from a package.
 func installedPackageFormat(cfg *Config) string {
-	if cfg.Seams.Upgrade == nil && cfg.AllowUpgrade && os.Geteuid() == 0 && isPID1Systemd() {
+	if cfg.seams().Upgrade == nil && cfg.AllowUpgrade && os.Geteuid() == 0 && isPID1Systemd() {
 		return upgrade.InstalledPackageFormat()
 	}
 	return ""
@@ -78,8 +72,8 @@ func installedPackageFormat(cfg *Config) string {
 
 func upgradeStep(cfg *Config, format string, upgrader *maintenance.Upgrader) maintenance.Step {
 	switch {
-	case cfg.Seams.Upgrade != nil:
-		return maintenance.Step{Do: cfg.Seams.Upgrade}
+	case cfg.seams().Upgrade != nil:
+		return maintenance.Step{Do: cfg.seams().Upgrade}
 	case format == "":
 		return maintenance.Step{Refusal: "an upgrade needs systemd, and an agent that was installed from the deb or the rpm; replace the program by hand"}
 	}

@@ -158,7 +158,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	boot, _ := m.self.Clock()
 	m.boot = newRebootDetector(st, boot)
 	m.warnings = mesh.NewHostWarnings(m.log, m.reportNow)
-	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(troubles.HostFault, part, text) }, Inject: cfg.Seams.Fault}
+	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(troubles.HostFault, part, text) }, Inject: cfg.seams().Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	m.cordon, m.yieldChanged = m.newCordonManager(), make(chan struct{}, 1)
 
@@ -301,14 +301,14 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"leave", m.decommission.AwaitLeft},
 	}
 
-	if !m.cfg.Seams.NoWatch || m.cfg.Seams.WatchDisk {
+	if !m.cfg.seams().NoWatch || m.cfg.seams().WatchDisk {
 		parts = append(parts, service{"room on the disk", m.events.diskMonitor.Run})
 	}
 	if m.cfg.AllowHostBlocks {
 		m.warnings.Set(troubles.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
-	if !m.cfg.Seams.NoNATS {
+	if !m.cfg.seams().NoNATS {
 		parts = append(parts, service{"publisher", m.publisher.Run})
 		if len(m.cfg.NATS) == 0 && !m.self.Worker() {
 			parts = append(parts, service{"nats", m.nats.Run})

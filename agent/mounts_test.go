@@ -39,7 +39,8 @@ func TestDataDirNotMountedYet(t *testing.T) {
 	if err := os.WriteFile(fstab, []byte("tmpfs "+disk+" tmpfs defaults 0 0\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg := Config{Name: "h1", DataDir: disk, Socket: filepath.Join(t.TempDir(), "s"), Advertise: "127.0.0.1", Driver: "process", Seams: Seams{Fstab: fstab}}
+	cfg := Config{Name: "h1", DataDir: disk, Socket: filepath.Join(t.TempDir(), "s"), Advertise: "127.0.0.1", Driver: "process"}
+	cfg.seams().Fstab = fstab
 	if _, err := New(cfg); !errors.Is(err, ErrNotMounted) || !strings.Contains(err.Error(), disk) {
 		t.Fatalf("without its disk: %v", err)
 	}

@@ -5,28 +5,16 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
+	"github.com/ganglion-mesh/ganglion/internal/seams"
 )
 
-// Network is how the mesh port is opened and reached. Tests replace it to run
-// whole meshes in virtual time.
-type Network interface {
-	// Listen opens a TCP address of this host; port 0 is any free one.
-	Listen(addr string) (net.Listener, error)
-	// Dial connects to the mesh port of another host.
-	Dial(ctx context.Context, addr string) (net.Conn, error)
-}
-
-// GossipTransport replaces the gossip port in tests that run whole meshes in virtual time.
-type GossipTransport = gossip.Transport
-
 // meshDialer returns the Network through which this agent calls mesh ports. port is its own mesh port.
-func (c *Config) meshDialer(port int) Network {
+func (c *Config) meshDialer(port int) seams.Network {
 	advertised, err := netip.ParseAddr(c.Advertise)
 	// Do not redirect connections for the advertised address to this host. An address that is not fixed may later belong to
 	// another host.
-	if err != nil || c.addressMayChange || c.Seams.Network != nil {
+	if err != nil || c.addressMayChange || c.seams().Network != nil {
 		return c.network()
 	}
 	bind, _ := netip.ParseAddr(c.Bind)
@@ -36,7 +24,7 @@ func (c *Config) meshDialer(port int) Network {
 // selfDialer reaches the agent's own mesh port locally. Behind 1:1 NAT, only other hosts reach the
 // advertised address.
 type selfDialer struct {
-	Network
+	seams.Network
 	self netip.AddrPort
 	bind netip.Addr
 }

@@ -55,7 +55,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.connections.Slowdown = m.load.SlowdownFactor
 
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(state.Level)}
-	tags[mesh.TagArch] = m.cfg.Seams.arch()
+	tags[mesh.TagArch] = m.cfg.seams().Architecture()
 	if m.cfg.Version != "" {
 		// truncated, because all gossip tags together must fit in 512 bytes
 		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "")
@@ -84,7 +84,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
 		Keyring: m.ring, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
-		Moved: m.self.FormerIP() != "", Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.SlowdownFactor, Logger: m.log,
+		Moved: m.self.FormerIP() != "", Invitations: m.invite, Transport: m.cfg.seams().Gossip, Slowdown: m.load.SlowdownFactor, Logger: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("open gossip port: %w", err)

@@ -119,7 +119,7 @@ func (r *hostReportBuilder) report() peerapi.Report {
 	age := time.Since(r.started)
 	rep.Starting = age < startingPeriod || age < maxStartingPeriod && r.reflexes.HasUnconfirmedTroubles()
 	rep.Reach = new(r.prober.Result())
-	rep.Clock = r.cfg.Seams.now().UnixMilli()
+	rep.Clock = r.cfg.seams().Now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().ReleaseUnusedLeases()...), r.reflexes.Addresses().WantedAddresses()
 	// The leader grants leases only to a host that reports its boot id. Omit the id during shutdown, so that this host gets
 	// no new lease.

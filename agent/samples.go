@@ -10,8 +10,8 @@ import (
 // sampleMetrics measures on this host the values that live programs read. A live program is a user's program that
 // the leader runs to compute declarations, like an autoscaler.
 func (m *meshMember) sampleMetrics(ctx context.Context, req peerapi.SampleRequest) peerapi.Samples {
-	if m.cfg.Seams.Sample != nil {
-		return m.cfg.Seams.Sample(req)
+	if m.cfg.seams().Sample != nil {
+		return m.cfg.seams().Sample(req)
 	}
 	return samples.Sampler{
 		HostAddr: m.self.IP, Assignments: m.assignments.Current, Reports: m.copies.Reports, Measure: m.usage.Measure,

@@ -23,7 +23,7 @@ func (c *Config) serviceAddressSettings() network.HostSettings {
 		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
 		Firewall: firewall.Host{Dir: c.DataDir, Root: c.HostRoot, Forbidden: c.Firewall == "off"},
 	}
-	if c.Seams.Network != nil {
+	if c.seams().Network != nil {
 		h.Mode = network.ModeSimulated
 	}
 	return h
@@ -33,7 +33,7 @@ func (c *Config) serviceAddressSettings() network.HostSettings {
 func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 	return netns.Config{
 		Dir: netns.NamespaceMountDir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(),
-		Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
+		Simulated: c.seams().Network != nil || c.seams().Driver != nil, Logger: log,
 	}
 }
 

@@ -61,7 +61,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 	}
 
 	switch {
-	case s.askSystemd(ctx, s.cfg.Seams.HostStops, pid1.IsHostShuttingDown):
+	case s.askSystemd(ctx, s.cfg.seams().HostStops, pid1.IsHostShuttingDown):
 		begun := time.Now()
 		s.begun.Store(true)
 		s.giveUpFloatingAddresses()
@@ -75,7 +75,7 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 		} else {
 			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 		}
-	case s.addresses.HoldsOrWantsAddresses() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.IsOwnUnitStopping):
+	case s.addresses.HoldsOrWantsAddresses() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.seams().AgentStops, pid1.IsOwnUnitStopping):
 		s.giveUpFloatingAddresses()
 		s.awaitNoLeases(ctx, leaseReturnTimeout, func() []state.HeldLease {
 			return slices.DeleteFunc(slices.Clone(assigned()), func(l state.HeldLease) bool { return !state.IsAddress(l.App) })

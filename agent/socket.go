@@ -209,14 +209,14 @@ func (m *meshMember) createFirstJoinToken(ctx context.Context) (api.Token, error
 
 // openLocalAPIListener opens the listener of the local API.
 func openLocalAPIListener(cfg *Config) (net.Listener, error) {
-	if l := cfg.Seams.Local; l != nil {
+	if l := cfg.seams().Local; l != nil {
 		return l, nil
 	}
 	return listenUnixSocket(cfg.Socket)
 }
 
 func (a *Agent) removeSocket() {
-	if a.cfg.Seams.Local != nil {
+	if a.cfg.seams().Local != nil {
 		return
 	}
 	if err := os.Remove(a.cfg.Socket); err != nil && !errors.Is(err, os.ErrNotExist) {

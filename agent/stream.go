@@ -17,7 +17,7 @@ func (c *Config) checkEventStreamLimits() error {
 	if !c.NATSStream {
 		return nil
 	}
-	return c.NATSStreamBounds.Check()
+	return eventlog.CheckStreamBounds(&c.NATSStreamBounds)
 }
 
 // eventStreamReplicaConfig returns the settings for this host's replica of the event stream. It returns nil if the stream is
@@ -44,7 +44,7 @@ func (m *meshMember) openEventStream() (err error) {
 		}
 	}
 
-	if !m.cfg.NATSStream || m.cfg.Seams.NoNATS {
+	if !m.cfg.NATSStream || m.cfg.seams().NoNATS {
 		return nil
 	}
 	upstream := m.natsUpstream()

@@ -106,7 +106,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
-		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, ProgramArch: m.cache.programArch, Guard: m.panics, Logger: m.log,
+		Lease: m.cfg.seams().Lease, Names: table.Latest, OnLead: m.cfg.seams().Lead, ProgramArch: m.cache.programArch, Guard: m.panics, Logger: m.log,
 		Beside: func(ctx context.Context, node *consensus.Node) {
 			var chores sync.WaitGroup
 			defer chores.Wait()
@@ -120,7 +120,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 	m.programs = live.New(live.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(),
 		Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Permit: m.checkGeneratedDeclarations, Run: m.cfg.Seams.RunProgram, Logger: m.log,
+		Permit: m.checkGeneratedDeclarations, Run: m.cfg.seams().RunProgram, Logger: m.log,
 	})
 	m.backups = backups.New(backups.Config{
 		Raft: m.raft, Observe: m.leader.Observations, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
@@ -175,7 +175,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 		HookHelper: m.cfg.helpers.command(hook.HelperCommand),
 		Output:     m.driver.outputs,
 		Traffic:    m.readIngressTraffic,
-		Interfaces: m.cfg.Seams.Interfaces,
+		Interfaces: m.cfg.seams().Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			wakeup.Send(m.reportNow)
@@ -264,14 +264,14 @@ func (m *meshMember) buildAPIServer() {
 		Emit:     m.events.emit,
 		Logger:   m.log,
 
-		CertificateLife: m.cfg.Seams.certificateLifetime(),
+		CertificateLife: m.cfg.seams().CertificateLifetime(),
 		NeverVoter:      m.cfg.Voter == "never",
-		Serve:           m.cfg.Seams.Serve,
+		Serve:           m.cfg.seams().Serve,
 		Log:             m.cfg.recentLog,
 		DataDir:         m.store.dir,
 		TestNotify:      m.notifier.Test,
 		Quorum: quorum.New(quorum.Config{
-			Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.stateForQuorumRecovery, Logger: m.log,
+			Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.seams().Lease, Local: m.stateForQuorumRecovery, Logger: m.log,
 		}),
 	})
 }
@@ -335,7 +335,7 @@ func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *netw
 		HostPath: m.paths.Bind,
 
 		Ingress: m.ingress.Adopt,
-		Dial:    m.cfg.Seams.DialCopy,
+		Dial:    m.cfg.seams().DialCopy,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, state.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},

@@ -17,7 +17,10 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
+	"github.com/ganglion-mesh/ganglion/internal/seams"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
@@ -74,7 +77,7 @@ type life struct {
 	restarts atomic.Bool // it has ended for its host blocks
 	left     atomic.Bool // it has ended because the host has left its mesh
 
-	silence agent.GossipTransport // at the address of a host that is off
+	silence gossip.Transport // at the address of a host that is off
 }
 
 // ask cancels the run and reports whether this is the first such call.
@@ -133,7 +136,7 @@ func (h *Host) Start() {
 
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
-		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
+		hidden.In(&cfg).Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
 	}
 	a, err := agent.New(cfg)
 	if err != nil {
@@ -281,50 +284,51 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
 		Seeds: h.seeds, Voter: h.voter, TokenFile: h.token, Init: h.init, AwaitOperator: h.awaitsOperator,
-		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease, HostPaths: h.mesh.cfg.HostPaths[h.Name],
+		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), HostPaths: h.mesh.cfg.HostPaths[h.Name],
 		ReflexAddresses: h.mesh.cfg.ReflexAddresses, AllowHostBlocks: slices.Index(h.mesh.Hosts, h) < h.mesh.cfg.HostBlocks,
-		Seams: agent.Seams{
-			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
-			Gossip:  h.transport(),
-			Driver:  l.driver.withCommands(h.mesh.cfg.Command), Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
-			Accept: func(sl state.HostAssignments) {
-				sl.Host = h.Name // the machine, whatever name its agent has
-				h.mesh.freshness.accept(sl)
-			},
-			Serve:     h.mesh.freshness.serve,
-			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
-			BootClock: h.bootClock(),
-			Disk:      func() error { return h.disk.write(l.done) },
-			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
-			Interfaces: lifeInterfaces{h.links, l.driver.gone},
-
-			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError, Hostname: h.hostname, Arch: h.arch,
+	}
+	fake := hidden.In(&cfg)
+	*fake = seams.Seams{
+		Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
+		Gossip:  h.transport(),
+		Driver:  l.driver.withCommands(h.mesh.cfg.Command), Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
+		Accept: func(sl state.HostAssignments) {
+			sl.Host = h.Name // the machine, whatever name its agent has
+			h.mesh.freshness.accept(sl)
 		},
+		Serve:     h.mesh.freshness.serve,
+		Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
+		BootClock: h.bootClock(),
+		Disk:      func() error { return h.disk.write(l.done) },
+		Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
+		Interfaces: lifeInterfaces{h.links, l.driver.gone},
+
+		CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError, Hostname: h.hostname, Arch: h.arch, Lease: h.mesh.cfg.Lease,
 	}
 	if h.hostname != "" {
 		cfg.Name = h.called
 	}
 	if run := h.mesh.cfg.RunProgram; run != nil {
-		cfg.Seams.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }
+		fake.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }
 	}
 	if maintain := h.mesh.cfg.Maintain; maintain != nil {
 		step := func(_ context.Context, order state.MaintenanceOrder) error { return maintain(h.Name, order) }
-		cfg.AllowReboot, cfg.AllowUpgrade, cfg.Seams.Reboot, cfg.Seams.Upgrade = true, true, step, step
+		cfg.AllowReboot, cfg.AllowUpgrade, fake.Reboot, fake.Upgrade = true, true, step, step
 	}
 	if count := h.mesh.cfg.Traffic; count != nil {
-		cfg.Seams.Traffic = func(t proxy.Table) []proxy.Traffic { return count(h.Name, t) }
+		fake.Traffic = func(t proxy.Table) []proxy.Traffic { return count(h.Name, t) }
 	}
 	if route := h.mesh.cfg.Routes; route != nil {
-		cfg.Seams.Routes = func(t proxy.Table) { route(h.Name, t) }
+		fake.Routes = func(t proxy.Table) { route(h.Name, t) }
 	}
 	if dial := h.mesh.cfg.DialCopy; dial != nil {
-		cfg.Seams.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
+		fake.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
 	}
 	if inspect := h.mesh.cfg.Inspect; inspect != nil {
-		cfg.Seams.Inspect = func(req peerapi.InspectRequest) peerapi.Inspection { return inspect(h.Name, req) }
+		fake.Inspect = func(req peerapi.InspectRequest) peerapi.Inspection { return inspect(h.Name, req) }
 	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
-		cfg.Seams.Sample = func(req peerapi.SampleRequest) peerapi.Samples { return sample(h.Name, req) }
+		fake.Sample = func(req peerapi.SampleRequest) peerapi.Samples { return sample(h.Name, req) }
 	}
 	return cfg
 }
@@ -336,7 +340,7 @@ func (h *Host) bootClock() func() (string, time.Duration) {
 	return func() (string, time.Duration) { return boot, kernel.Now() }
 }
 
-func (h *Host) transport() agent.GossipTransport {
+func (h *Host) transport() gossip.Transport {
 	return h.mesh.Net.gossip.Transport(h.Name, net.JoinHostPort(h.Addr, strconv.Itoa(gossipPort)))
 }
 

@@ -72,7 +72,7 @@ type Config struct {
 
 	// Live holds the highest count of each app that a live program declares (S5).
 	Live map[string]int
-	// RunProgram, Sample, Traffic and Inspect are the agent.Seams of a host; each may be nil.
+	// RunProgram, Sample, Traffic and Inspect are the seams.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req peerapi.SampleRequest) peerapi.Samples
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
@@ -89,7 +89,7 @@ type Config struct {
 	// Command runs a command beside a copy, such as that of a dump. dir is the copy's directory. If it is nil, the hosts
 	// cannot run commands.
 	Command func(dir string, id workload.CopyID, c workload.Command) error
-	// Fault is the agent.Seams.Fault of all hosts. It is also called with "start" and the
+	// Fault is the seams.Seams.Fault of all hosts. It is also called with "start" and the
 	// workload.Spec before a driver starts a copy, and with "check" before it runs a check.
 	Fault func(part string, input any)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
@@ -39,14 +40,8 @@ const (
 // StreamName returns the name of a mesh's JetStream stream.
 func StreamName(mesh string) string { return subjects.Root + "-" + mesh }
 
-// StreamBounds limit the age and the size of the stream. When either is exceeded, the stream drops its oldest events.
-type StreamBounds struct {
-	Age   time.Duration // 0 means 7 days
-	Bytes int64         // 0 means 256 MiB
-}
-
-// Check fills in the defaults, and refuses bounds that are too small to be of use.
-func (b *StreamBounds) Check() error {
+// CheckStreamBounds fills in the defaults, and refuses bounds that are too small to be of use.
+func CheckStreamBounds(b *events.StreamBounds) error {
 	if b.Age == 0 {
 		b.Age = 7 * 24 * time.Hour
 	}
@@ -78,7 +73,7 @@ type streamSpec struct {
 	Metadata     map[string]string             `json:"metadata,omitempty"`
 }
 
-func newStreamSpec(mesh string, b StreamBounds, replicas int) streamSpec {
+func newStreamSpec(mesh string, b events.StreamBounds, replicas int) streamSpec {
 	feed := uploadSubjectRoot + "." + mesh + ".*.>"
 	return streamSpec{
 		Name: StreamName(mesh), Subjects: []string{feed}, Transform: server.SubjectTransformConfig{Source: feed, Destination: subjects.Root + "." + mesh + ".>"},

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -62,7 +63,7 @@ type replicaManager struct {
 // replicaReport is a voter's answer to a poll. The voters compare their reports to choose which of them builds the stream.
 type replicaReport struct {
 	Host   string
-	Bounds StreamBounds
+	Bounds events.StreamBounds
 	Whole  bool // whether the voter has seen the stream fully built for the current set of voters
 	// Old says that the voter has a replica from an earlier epoch. Last and Consumers are that replica's last sequence
 	// number and its number of consumers.
@@ -376,7 +377,7 @@ func (mgr *replicaManager) maintainStream(ctx context.Context, nc *nats.Conn, in
 	}
 
 	// Change the bounds or add replicas only if a majority of the voters answers and agrees.
-	boundsMatch := StreamBounds{info.Config.MaxAge, info.Config.MaxBytes} == r.Bounds
+	boundsMatch := events.StreamBounds{info.Config.MaxAge, info.Config.MaxBytes} == r.Bounds
 	if boundsMatch && info.Config.Replicas >= min(r.Voters, server.StreamMaxReplicas) {
 		return nil
 	}

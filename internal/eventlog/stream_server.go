@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 )
 
@@ -21,7 +22,7 @@ type ReplicaConfig struct {
 	// the id changes, the new cluster copies its stream from the voter that has the most complete old data.
 	Epoch  string
 	Voters int // number of voters; a lone voter has no ClusterPort
-	Bounds StreamBounds
+	Bounds events.StreamBounds
 }
 
 func (r *ReplicaConfig) validate(clusterPort int) error {
@@ -31,7 +32,7 @@ func (r *ReplicaConfig) validate(clusterPort int) error {
 	case clusterPort < 0 || (r.Voters == 1) != (clusterPort == 0):
 		return errors.New("make NATS server: a replica needs a fixed ClusterPort, or none if it is the only one")
 	}
-	return r.Bounds.Check()
+	return CheckStreamBounds(&r.Bounds)
 }
 
 // account is the NATS account of the stream. No client from outside of the process is in it.

@@ -30,7 +30,7 @@ type streamMesh struct {
 	t      *testing.T
 	ca     *testCA
 	dir    string
-	bounds StreamBounds
+	bounds events.StreamBounds
 	ports  map[string][]int
 
 	mu      sync.Mutex
@@ -395,7 +395,7 @@ func TestJetStreamOnASingleVoterStoresAndServesEvents(t *testing.T) {
 	}
 
 	t.Run("new bounds apply", func(*testing.T) {
-		m.bounds = StreamBounds{Age: time.Hour, Bytes: 1 << 20}
+		m.bounds = events.StreamBounds{Age: time.Hour, Bytes: 1 << 20}
 		m.elect("h1")
 		m.await()
 		_, js := m.reader()
@@ -526,7 +526,7 @@ func TestEventStreamIsCreatedOrReusedOnAnExternalNATSServer(t *testing.T) {
 	t.Parallel()
 	t.Run("is created, and filled again", func(t *testing.T) {
 		up, js := ownServer(t)
-		h := startFeeding(t, "n1", StreamConfig{Upstream: up, External: true, Bounds: StreamBounds{Age: time.Hour}})
+		h := startFeeding(t, "n1", StreamConfig{Upstream: up, External: true, Bounds: events.StreamBounds{Age: time.Hour}})
 		h.emit(t, 10)
 		if c := awaitStored(t, js, 10).Config; c.MaxAge != time.Hour || c.MaxBytes != 256<<20 {
 			t.Errorf("%+v", c)

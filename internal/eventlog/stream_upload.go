@@ -33,7 +33,7 @@ type StreamConfig struct {
 	// External says that Upstream names the user's own NATS servers. A host then creates the stream there, with Bounds, if
 	// it is missing.
 	External bool
-	Bounds   StreamBounds
+	Bounds   events.StreamBounds
 	// Look is a polling interval. An idle host checks this often whether the stream has been recreated without its events. 0
 	// means one minute.
 	Look   time.Duration
@@ -57,7 +57,7 @@ func NewStream(cfg StreamConfig) (*Stream, error) {
 	case !subjects.ValidName(cfg.Mesh):
 		return nil, fmt.Errorf("make client of the stream: mesh name %q is not valid", cfg.Mesh)
 	}
-	if err := cfg.Bounds.Check(); err != nil {
+	if err := CheckStreamBounds(&cfg.Bounds); err != nil {
 		return nil, err
 	}
 	orDefault(&cfg.Look, time.Minute)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
@@ -24,7 +25,7 @@ const (
 // ReplicaConfig makes a voter keep a replica of the JetStream event stream.
 type ReplicaConfig struct {
 	Dir      string
-	Bounds   eventlog.StreamBounds
+	Bounds   events.StreamBounds
 	DiskFull func() bool // reports whether the disk of Dir has no free space
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/idle"
 	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
 	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
@@ -116,7 +117,7 @@ func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, erro
 	all := inFile.overriddenBy(inEnv).overriddenBy(flags)
 	cfg, err := all.toAgentConfig()
 	if err == nil {
-		cfg.Lease, err = parseTestLease(p.Getenv("GANGLION_TEST_LEASE"))
+		hidden.In(&cfg).Lease, err = parseTestLease(p.Getenv("GANGLION_TEST_LEASE"))
 	}
 	cfg.HostRoot = p.Getenv("GANGLION_HOST_ROOT") // set by the systemd unit, because /etc is read-only in the unit's own view
 	cfg.Version, cfg.Built = p.Version, builtAt(debug.ReadBuildInfo())
