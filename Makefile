@@ -7,6 +7,7 @@ VERSION  ?= $(shell packaging/version.sh)
 LDFLAGS  := -s -w -X main.version=$(VERSION)
 LINT     := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2
 NFPM     := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
+VULN     := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 FUZZTIME ?= 20s
 
 SEED     ?= 1
@@ -23,7 +24,7 @@ TRIALS   ?= guide symptoms partial lives memory rebuild ingress servers replicas
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release releases deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release releases deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -80,6 +81,10 @@ trials:
 
 lint:
 	.ci/lint $(GO) run $(LINT) run $(PKGS)
+
+# Known vulnerabilities in the code that the program can reach. It needs a network, or VULNFLAGS='-db file:///DIR'.
+vulncheck:
+	$(GO) run $(VULN) $(VULNFLAGS) ./cmd/ganglion
 
 fuzz:
 	@for pkg in $$($(GO) list $(PKGS)); do \
