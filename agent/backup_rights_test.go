@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
@@ -57,7 +58,7 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 		failsWith(t, ci.Post(t.Context(), "/v1/plan", nil, req, nil), api.CodeDenied, text)
 		failsWith(t, ci.Post(t.Context(), "/v1/apply", nil, req, nil), api.CodeDenied, text)
 	}
-	pipeline := client.New(client.Config{Agent: ci})
+	pipeline := client.New(hidden.With(client.Config{}, ci))
 	_, err := pipeline.Delete(t.Context(), "shop")
 	failsWith(t, err, api.CodeDenied, "which would end its backup")
 	failsWith(t, ci.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{}, nil), api.CodeDenied, "end the backup")

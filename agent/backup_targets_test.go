@@ -14,13 +14,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
-	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // rarely is a schedule that does not come during a test.
@@ -31,7 +30,7 @@ func targetHost(t *testing.T, password string) (*host, *client.Client) {
 	t.Helper()
 	h := startHost(t, "h1", nil)
 	h.init(t)
-	c := client.New(client.Config{Agent: h.Client})
+	c := client.New(hidden.With(client.Config{}, h.Client))
 	setPassword(t, c, password)
 	return h, c
 }
@@ -172,18 +171,13 @@ func TestLostMeshReturnsFromItsBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := state.ReadBackup(bytes.NewReader(file))
-	if err != nil {
-		t.Fatal(err)
-	}
 	h := startHost(t, "h2", nil)
 	h.init(t)
-	c = client.New(client.Config{Agent: h.Client})
+	c = client.New(hidden.With(client.Config{}, h.Client))
 	if n, err := c.RestorePackages(t.Context(), filepath.Join(saved, "packages")); n != 1 || err != nil {
 		t.Fatalf("%d packages, %v", n, err)
 	}
-	if _, err := c.Restore(t.Context(),
-		wire.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
+	if _, err := c.Restore(t.Context(), bytes.NewReader(file), client.RestoreOptions{NewMesh: true}); err != nil {
 		t.Fatal(err)
 	}
 	h.awaitReady(t, "web", 1)

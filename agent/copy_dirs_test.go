@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -171,7 +172,7 @@ func (h *host) bringBack(t *testing.T, from, app string) {
 	if line == nil {
 		t.Fatal("docs/data.md has no such line")
 	}
-	if err := client.New(client.Config{Agent: h.Client}).CopyTo(t.Context(), from+line[1], app, line[2]); err != nil {
+	if err := client.New(hidden.With(client.Config{}, h.Client)).CopyTo(t.Context(), from+line[1], app, line[2]); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -29,11 +30,11 @@ func TestCpThroughAnotherHost(t *testing.T) {
 	h.apply(t, db)
 	h.awaitReady(t, "db", 1)
 	onProgress := func() {}
-	c := client.New(client.Config{Agent: h.Client, Notify: func(n client.Notice) {
+	c := client.New(hidden.With(client.Config{Notify: func(n client.Notice) {
 		if n.Kind == client.NoticeProgress && n.Text != "" {
 			onProgress()
 		}
-	}})
+	}}, h.Client))
 	seed, back, large := filepath.Join(t.TempDir(), "seed"), t.TempDir(), make([]byte, 24<<20)
 	rand.Read(large)
 	if err := errors.Join(os.Mkdir(seed, 0o700), os.WriteFile(seed+"/large", large, 0o600)); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo/debuginfotest"
 	"github.com/ganglion-mesh/ganglion/internal/workload/secretfiles"
@@ -49,7 +50,7 @@ func TestDebugArchiveContainsNoSecrets(t *testing.T) {
 	})
 	t.Cleanup(func() { _ = secretfiles.RemoveAll(h.cfg.DataDir) })
 	token := h.init(t)
-	c := client.New(client.Config{Agent: h.Client})
+	c := client.New(hidden.With(client.Config{}, h.Client))
 	setPassword(t, c, canary+"-secret")
 	plantCanaries(t, h, canary, refusing.URL)
 

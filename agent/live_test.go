@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
@@ -23,7 +24,7 @@ func TestBuildLiveProgram(t *testing.T) { liveProgram(t) }
 // applyLive applies the program of the tests as the set infra.
 func applyLive(t *testing.T, agent *wire.Client) (client.Live, error) {
 	t.Helper()
-	live := client.New(client.Config{Agent: agent}).Live()
+	live := client.New(hidden.With(client.Config{}, agent)).Live()
 	p, err := live.Prepare(t.Context(), client.LiveDeclaration{Path: liveProgram(t), Set: "infra"})
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +102,7 @@ func TestLiveProgramHasTheRightsOfItsOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.awaitReady(t, "worker", 1)
-	other := client.New(client.Config{Agent: bob.at(t, h)}).Live()
+	other := client.New(hidden.With(client.Config{}, bob.at(t, h))).Live()
 	_, err = other.Run(t.Context(), "infra", client.LastRun)
 	denied("read a view with more apps", err)
 	denied("pause", other.Pause(t.Context(), "infra"))
@@ -113,5 +114,5 @@ func TestLiveProgramHasTheRightsOfItsOperator(t *testing.T) {
 	if err := errors.Join(h.Delete(t.Context(), "/v1/apps/with-db", nil), h.Delete(t.Context(), "/v1/tokens/"+ann.token.ID, nil)); err != nil {
 		t.Fatal(err)
 	}
-	awaitHold(t, client.New(client.Config{Agent: h.Client}).Live(), "was revoked")
+	awaitHold(t, client.New(hidden.With(client.Config{}, h.Client)).Live(), "was revoked")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -61,7 +62,7 @@ func TestFailingAppIsReportedToAWebhook(t *testing.T) {
 		return nil
 	})
 
-	ann := client.New(client.Config{Agent: h.login(t, operatorToken("ann", topology.CanWrite, "web")).at(t, h)})
+	ann := client.New(hidden.With(client.Config{}, h.login(t, operatorToken("ann", topology.CanWrite, "web")).at(t, h)))
 	m, err := ann.Mesh(t.Context())
 	if all, _ := ann.Declared(t.Context(), client.Selection{}); err != nil || len(m.Notifies)+len(all.Notifies) > 0 || len(all.Apps) != 1 {
 		t.Errorf("the operator of web sees %+v and %+v, %v", m.Notifies, all, err)

@@ -135,7 +135,7 @@ func (c *Client) restorePackage(ctx context.Context, path, digest string) error 
 
 // pushBackedUpPackage uploads a package from a backup unchanged, and waits until enough hosts have it.
 func (c *Client) pushBackedUpPackage(ctx context.Context, digest string, content io.Reader, size int64) error {
-	agent, err := c.API()
+	agent, err := c.apiClient()
 	if err != nil {
 		return err
 	}

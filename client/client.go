@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -40,8 +41,6 @@ type Config struct {
 	Addr string
 	// Login is the name of a login, as for --login. The default is GANGLION_LOGIN.
 	Login string
-	// Agent is an existing connection to use in place of Addr.
-	Agent *wire.Client
 	// Root is a transport to the local socket of any host of the mesh. When the client uses https, Root carries the
 	// requests that no access token permits. Nil: such requests are refused.
 	Root http.RoundTripper
@@ -56,14 +55,24 @@ type Config struct {
 	// NotifyHost receives a message when calls fail over to another host, or a stream is interrupted. It may be called
 	// from several goroutines at once. Nil: the messages are dropped.
 	NotifyHost func(text string)
+
+	existingConnection
 }
+
+// existingConnection is a connection that the command or a test has opened. It replaces Addr.
+type existingConnection = hidden.Field[*wire.Client]
 
 // Client calls one agent, which forwards requests to the leader. With a login or several addresses it fails over to
 // another host when that agent fails, and no write is carried out twice. It is safe for concurrent use.
 type Client struct {
 	cfg        Config
 	connection func() (connection, error)
+
+	connector
 }
+
+// connector lets wire.Of return the connection of a Client.
+type connector = hidden.Field[wire.Connector]
 
 // Connect returns a client whose agent has answered.
 func Connect(ctx context.Context, cfg Config) (*Client, error) {
@@ -90,16 +99,15 @@ func New(cfg Config) *Client {
 	if cfg.NotifyHost == nil {
 		cfg.NotifyHost = func(string) {}
 	}
-	return &Client{cfg: cfg, connection: sync.OnceValues(cfg.dial)}
+	c := &Client{cfg: cfg, connection: sync.OnceValues(cfg.dial)}
+	*hidden.In(c) = c.apiClient
+	return c
 }
 
 func (c *Client) apiClient() (*wire.Client, error) {
 	conn, err := c.connection()
 	return conn.agent, err
 }
-
-// API returns the connection to the agent, for requests that have no method here.
-func (c *Client) API() (*wire.Client, error) { return c.apiClient() }
 
 // Close closes idle connections. A later call opens a new one.
 func (c *Client) Close() {

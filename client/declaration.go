@@ -1,11 +1,11 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/load"
@@ -75,9 +75,9 @@ type LoadOptions struct {
 	// Offline loads a Compose project as if it had never been deployed, and contacts no agent. Use the result only with
 	// Client.Validate.
 	Offline bool
-	// From is a snapshot of a mesh against which a Compose project is loaded, in place of the running mesh. Use the result
-	// with Client.PlanFromBackup.
-	From *state.Backup
+	// From is the content of a snapshot file. A Compose project is loaded against it, in place of the running mesh. Use
+	// the result with Client.PlanFrom.
+	From []byte
 
 	lenient bool // if the mesh does not answer, load as with Offline
 }
@@ -99,7 +99,11 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	l.Mesh = func(ctx context.Context) (mesh *load.DeployedState, _ error) {
 		switch {
 		case o.From != nil:
-			return meshFromState(o.From.State), nil
+			saved, err := readSnapshot(bytes.NewReader(o.From))
+			if err != nil {
+				return nil, err
+			}
+			return meshFromState(saved.State), nil
 		case o.Offline:
 			return nil, nil
 		}

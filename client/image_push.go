@@ -160,7 +160,7 @@ func (p *imagePush) listPackages(ctx context.Context) error {
 }
 
 func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imagePart) error {
-	agent, err := p.client.API()
+	agent, err := p.client.apiClient()
 	if err != nil {
 		return err
 	}

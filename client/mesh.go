@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"io"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -80,13 +82,32 @@ func (c *Client) Snapshot(ctx context.Context) (wire.Snapshot, error) {
 	return get[wire.Snapshot](ctx, c, "/v1/snapshot", nil)
 }
 
-// SnapshotKeys returns the keys of the mesh. Only a voter has them.
-func (c *Client) SnapshotKeys(ctx context.Context) (wire.Keys, error) {
-	return get[wire.Keys](ctx, c, "/v1/snapshot/keys", nil)
+// RestoreOptions are the options of Restore.
+type RestoreOptions struct {
+	Check   bool // only return the changes
+	NewMesh bool // allow a snapshot of another mesh
 }
 
-// Restore restores the declarations of a snapshot. With req.Check it only returns the changes.
-func (c *Client) Restore(ctx context.Context, req wire.RestoreRequest) (api.ApplyResponse, error) {
+// Restore restores the declarations of a snapshot file. It decrypts the secrets with the keys that the file has.
+func (c *Client) Restore(ctx context.Context, snapshot io.Reader, o RestoreOptions) (api.ApplyResponse, error) {
+	b, err := readSnapshot(snapshot)
+	if err != nil {
+		return api.ApplyResponse{}, err
+	}
+	return c.restore(ctx, wire.RestoreRequest{
+		Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, Check: o.Check, NewMesh: o.NewMesh,
+	})
+}
+
+func readSnapshot(file io.Reader) (state.Backup, error) {
+	b, err := state.ReadBackup(file)
+	if err != nil {
+		return b, api.Invalid(err)
+	}
+	return b, nil
+}
+
+func (c *Client) restore(ctx context.Context, req wire.RestoreRequest) (api.ApplyResponse, error) {
 	if req.Check {
 		return post[api.ApplyResponse](ctx, c, "/v1/restore", nil, req)
 	}

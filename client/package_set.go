@@ -147,7 +147,7 @@ func (ps *packageSet) pushPackage(ctx context.Context, pkg *artifact.LocalPackag
 // uploadAndReplicate uploads a package unless the agent has it, and waits until enough hosts have it. It is safe to repeat at any
 // point.
 func (ps *packageSet) uploadAndReplicate(ctx context.Context, pkg *artifact.LocalPackage) (api.ArtifactSpread, error) {
-	agent, err := ps.client.API()
+	agent, err := ps.client.apiClient()
 	if err != nil {
 		return api.ArtifactSpread{}, err
 	}

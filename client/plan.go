@@ -4,9 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
 )
@@ -52,15 +50,10 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 // PlanFrom is like Plan, but plans against a snapshot of a mesh and contacts no agent. The snapshot comes from ganglion
 // snapshot save, or from the Data field that Client.Snapshot returns.
 func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration, what WhatIf) (Preview, error) {
-	b, err := state.ReadBackup(snapshot)
+	b, err := readSnapshot(snapshot)
 	if err != nil {
-		return Preview{}, api.Invalid(err)
+		return Preview{}, err
 	}
-	return c.PlanFromBackup(ctx, b, d, what)
-}
-
-// PlanFromBackup is PlanFrom for a snapshot that state.ReadBackup has read.
-func (c *Client) PlanFromBackup(ctx context.Context, b state.Backup, d Declaration, what WhatIf) (Preview, error) {
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
 		return Preview{}, err

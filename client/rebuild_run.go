@@ -116,7 +116,7 @@ func (r *Rebuild) restoreMeshState(ctx context.Context) error {
 			return fmt.Errorf("restore image %s: %w", im.Name, err)
 		}
 	}
-	resp, err := c.Restore(ctx, wire.RestoreRequest{Restore: r.restore, NewMesh: true, SecretKeys: r.savedState.Trust().SecretKeys})
+	resp, err := c.restore(ctx, wire.RestoreRequest{Restore: r.restore, NewMesh: true, SecretKeys: r.savedState.Trust().SecretKeys})
 	for _, name := range resp.LostSecrets {
 		c.notifyf(NoticeWarning, "secret %s is lost, because the backup lacks its key; its apps wait for ganglion secret set %[1]s", name)
 	}

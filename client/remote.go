@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
@@ -19,12 +20,12 @@ import (
 // connection holds the API client for the agent, and its failover transport if there is one.
 type connection struct {
 	agent  *wire.Client
-	remote *failover.Transport // nil for a unix socket, and with Config.Agent
+	remote *failover.Transport // nil for a unix socket, and for an existing connection
 }
 
 func (cfg Config) dial() (connection, error) {
-	if cfg.Agent != nil {
-		return connection{agent: cfg.Agent}, nil
+	if agent := *hidden.In(&cfg); agent != nil {
+		return connection{agent: agent}, nil
 	}
 
 	getenv := func(key string) string {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -38,11 +39,11 @@ func (f *fakeAgent) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (f *fakeAgent) client() *Client {
-	return New(Config{Agent: wire.New("http://agent", f, "fake"), Notify: func(n Notice) {
+	return New(hidden.With(Config{Notify: func(n Notice) {
 		if n.Kind != NoticeProgress {
 			f.notes = append(f.notes, n.Text)
 		}
-	}})
+	}}, wire.New("http://agent", f, "fake")))
 }
 
 func writeFile(t *testing.T, path, text string) string {

@@ -19,6 +19,7 @@ import (
 	ganglion "github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 )
 
@@ -105,7 +106,7 @@ func countEvents(t *testing.T, h *rig.Host) *atomic.Int64 {
 // churn changes secrets through a host until ctx ends. Now and then it deploys an app, and reads the status.
 func churn(ctx context.Context, t *testing.T, h *rig.Host, writer int) {
 	agent := h.Client()
-	c := ganglion.New(ganglion.Config{Agent: agent})
+	c := ganglion.New(hidden.With(ganglion.Config{}, agent))
 	defer c.Close()
 	name := fmt.Sprint("busy", writer)
 	for i, tick := 0, time.Tick(time.Second/churnRate); ; i++ {

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -277,7 +278,7 @@ func (h *history) at(host string, patience time.Duration, f call) error {
 	}
 	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
 	defer cancel()
-	return f(ctx, client.New(client.Config{Agent: agent}))
+	return f(ctx, client.New(hidden.With(client.Config{}, agent)))
 }
 
 // entry returns a host that reaches a leader, or else any sound one.

@@ -10,10 +10,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // operations are the commands of users. Most return at their commit, so the next step overlaps their work.
@@ -317,10 +315,8 @@ func (h *history) saveSnapshot() error {
 
 // restoreSnapshot restores the declarations of the mesh. Its plan names the apps that go or come back.
 func (h *history) restoreSnapshot() error {
-	saved, err := state.ReadBackup(bytes.NewReader(h.snapshot))
-	must(h.t, err)
 	return h.command("snapshot restore", func(ctx context.Context, c *client.Client) error {
-		plan, err := c.Restore(ctx, wire.RestoreRequest{Restore: saved.State.ToRestoreCommand(), Check: true})
+		plan, err := c.Restore(ctx, bytes.NewReader(h.snapshot), client.RestoreOptions{Check: true})
 		if err != nil {
 			return err
 		}
@@ -329,7 +325,7 @@ func (h *history) restoreSnapshot() error {
 				h.permit(permit{kind: anyData, copy: change.Name}, nil)
 			}
 		}
-		return errOf(c.Restore(ctx, wire.RestoreRequest{Restore: saved.State.ToRestoreCommand()}))
+		return errOf(c.Restore(ctx, bytes.NewReader(h.snapshot), client.RestoreOptions{}))
 	})
 }
 

@@ -11,12 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 )
 
 // stopTogether stops two running apps in one batch, after a batch that is refused. It returns the revision of each stop.
 func stopTogether(t *testing.T, m *Mesh, first, second string) (uint64, uint64) {
 	t.Helper()
-	mesh := client.New(client.Config{Agent: m.Hosts[0].Client})
+	mesh := client.New(hidden.With(client.Config{}, m.Hosts[0].Client))
 	awaitRunning := func(count int) {
 		t.Helper()
 		m.Await(time.Minute, "the processes", func(context.Context) error {
@@ -82,7 +83,7 @@ func TestBatchedCommandsDoNotRaiseTheFeatureLevelOfAnOlderMesh(t *testing.T) {
 		h.Start()
 		stopTogether(t, m, "kept", "boxed")
 
-		snapshot, err := client.New(client.Config{Agent: h.Client}).Snapshot(t.Context())
+		snapshot, err := client.New(hidden.With(client.Config{}, h.Client)).Snapshot(t.Context())
 		m.must("save a snapshot", err)
 		saved, err := state.ReadBackup(bytes.NewReader(snapshot.Data))
 		m.must("read the snapshot", err)

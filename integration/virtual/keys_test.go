@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -87,7 +88,7 @@ func (m *Mesh) forceRemove(h *Host) {
 // remove removes h through the client, which repeats its request until the removal is done.
 func (m *Mesh) remove(at, h *Host, req api.RemoveRequest) api.Removal {
 	m.t.Helper()
-	removal, err := client.New(client.Config{Agent: at.Client}).RemoveHost(m.t.Context(), h.Name, req, 2*time.Minute)
+	removal, err := client.New(hidden.With(client.Config{}, at.Client)).RemoveHost(m.t.Context(), h.Name, req, 2*time.Minute)
 	m.must("remove "+h.Name, err)
 	return removal
 }

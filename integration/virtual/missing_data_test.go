@@ -14,13 +14,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // awaitTroubleOfKind waits for a trouble of the given kind, as a cause or as an effect.
 func awaitTroubleOfKind(m *Mesh, kind troubles.Kind) (found api.Trouble) {
 	m.Await(3*time.Minute, "the trouble "+string(kind), func(ctx context.Context) error {
-		list, err := client.New(client.Config{Agent: m.Hosts[0].Client}).Troubles(ctx)
+		list, err := client.New(hidden.With(client.Config{}, m.Hosts[0].Client)).Troubles(ctx)
 		if err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 )
 
 // nas is the backup target of that name, in a directory.
@@ -28,7 +29,7 @@ type nas struct {
 
 func declareNAS(t *testing.T, m *Mesh, repository string) nas {
 	n := nas{
-		mirrored{t, m}, client.New(client.Config{Agent: m.Hosts[0].Client}),
+		mirrored{t, m}, client.New(hidden.With(client.Config{}, m.Hosts[0].Client)),
 		intent.BackupTarget{Name: "nas", Repository: repository, Password: "pw", Check: "@yearly"},
 	}
 	m.setSecret(restictest.Password)

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // WhatIf asks the leader what the loss of hosts would do. It changes nothing.
@@ -100,7 +101,7 @@ func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.Ev
 
 // PostAction sends the POST of an overview.Action, and decodes the answer into out unless that is nil.
 func PostAction(ctx context.Context, mesh *client.Client, path string, body, out any) error {
-	agent, err := mesh.API()
+	agent, err := wire.Of(mesh)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -51,7 +52,7 @@ func watching(t *testing.T, hosts int, f func(a *agent)) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go Run(ctx, client.New(client.Config{Agent: wire.New("http://agent", a, "here")}), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
+		go Run(ctx, client.New(hidden.With(client.Config{}, wire.New("http://agent", a, "here"))), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
 		time.Sleep(time.Minute)
 		f(a)
 	})

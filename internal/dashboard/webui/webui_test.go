@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -42,7 +43,7 @@ type session struct {
 
 func newSession(t *testing.T, write bool) *session {
 	s := &session{T: t}
-	server, err := New(Config{Client: client.New(client.Config{Agent: wire.New("http://agent", &s.agent, "here")}), Write: write})
+	server, err := New(Config{Client: client.New(hidden.With(client.Config{}, wire.New("http://agent", &s.agent, "here"))), Write: write})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +142,7 @@ func TestATakenPortIsNamed(t *testing.T) {
 func TestTheAgentIsAskedOnlyWhileAPageIsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var agent countingAgent
-		f := newFeed(client.New(client.Config{Agent: wire.New("http://agent", &agent, "here")}), false)
+		f := newFeed(client.New(hidden.With(client.Config{}, wire.New("http://agent", &agent, "here"))), false)
 		go f.run(t.Context())
 		asks := func() bool {
 			time.Sleep(linger + time.Second)

@@ -9,8 +9,11 @@ type Field[T any] struct{ value T }
 
 func (f *Field[T]) pointer() *T { return &f.value }
 
+// Holder is a pointer to a struct that embeds a Field.
+type Holder[T any] interface{ pointer() *T }
+
 // In returns the hidden field of a struct.
-func In[T any](holder interface{ pointer() *T }) *T { return holder.pointer() }
+func In[T any](holder Holder[T]) *T { return holder.pointer() }
 
 // With returns a copy of a struct whose hidden field has the given value.
 func With[S, T any, P interface {

@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 )
 
 // mesh returns the client through which this command talks to the mesh. The client connects at its first request.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{
-			Agent: c.agent, Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env,
+		c.client = client.New(hidden.With(client.Config{
+			Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env,
 			Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice,
-		})
+		}, c.agent))
 	}
 	return c.client
 }

@@ -44,7 +44,7 @@ func fillVolumes(t *testing.T, m *virtual.Mesh) (snapshot string) {
 	snapshot = filepath.Join(t.TempDir(), "mesh.snap")
 	m.Await(time.Minute, "checkpoints with files", func(context.Context) error {
 		expect(t, m, 0, "", "", "snapshot save "+snapshot)
-		b, err := readSnapshot(&cli{}, snapshot)
+		b, _, err := readSnapshot(&cli{}, snapshot)
 		if err != nil {
 			return err
 		}

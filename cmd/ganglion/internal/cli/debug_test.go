@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo/debuginfotest"
 )
@@ -31,7 +32,7 @@ func TestDebugArchiveIsWrittenWithoutALeader(t *testing.T) {
 			t.Errorf("two hosts: %+v", got)
 		}
 		var small bytes.Buffer
-		index, err := client.New(client.Config{Agent: m.Hosts[0].Client}).Debug(t.Context(), &small, client.DebugOptions{MaxBytes: 1})
+		index, err := client.New(hidden.With(client.Config{}, m.Hosts[0].Client)).Debug(t.Context(), &small, client.DebugOptions{MaxBytes: 1})
 		if err != nil || len(index.Missing) != 5 || !strings.Contains(index.Missing[4].Why, "size limit") {
 			t.Errorf("an archive without room: %+v, %v", index, err)
 		}

@@ -133,7 +133,7 @@ func (e *execCmd) startFrameKind() byte {
 }
 
 func (e *execCmd) run(ctx context.Context, t target, command []string) error {
-	if _, err := e.cli.mesh().API(); err != nil { // a wrong address is a usage error
+	if _, err := wire.Of(e.cli.mesh()); err != nil { // a wrong address is a usage error
 		return err
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -92,7 +93,7 @@ func TestReadCommandsAnswerWithoutAQuorum(t *testing.T) {
 
 		file := filepath.Join(t.TempDir(), "saved")
 		h1.want("snapshot save "+file, 0, atOnce, lost, "saved without a leader", "2 apps", "with the mesh's keys")
-		if _, err := client.New(client.Config{Agent: h1.Client}).Apps(t.Context()); api.CodeOf(err) != api.CodeNoLeader {
+		if _, err := client.New(hidden.With(client.Config{}, h1.Client)).Apps(t.Context()); api.CodeOf(err) != api.CodeNoLeader {
 			t.Errorf("a read that has not asked for a stale answer: %v", err)
 		}
 
@@ -130,7 +131,7 @@ func TestOverviewWithoutAQuorum(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), atOnce)
 		defer cancel()
 		var shown overview.Overview
-		watch.Run(ctx, client.New(client.Config{Agent: m.Host("h1").Client}), func(o overview.Overview) { shown = o })
+		watch.Run(ctx, client.New(hidden.With(client.Config{}, m.Host("h1").Client)), func(o overview.Overview) { shown = o })
 		says := slices.ContainsFunc(shown.Troubles, func(t troubles.Trouble) bool {
 			return t.Text == "No leader: 2 of 3 voters are lost (h2, h3)." && t.Command == "ganglion recover --lost h2,h3"
 		})

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
@@ -255,7 +256,7 @@ func (l *loginCmd) changeAddress(ctx context.Context) (res loginResult, err erro
 // fetchLoginDetails connects with the credentials, and asks for the operator of the token, the mesh's name and its hosts.
 func (l *loginCmd) fetchLoginDetails(ctx context.Context, identity *tls.Config, token string) (res loginResult, err error) {
 	res = loginResult{Addr: "https://" + l.addr, Dir: l.entry.Dir}
-	mesh := client.New(client.Config{Agent: wire.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)})
+	mesh := client.New(hidden.With(client.Config{}, wire.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)))
 	defer mesh.Close()
 
 	if res.Operator, err = mesh.Operator(ctx, token); err != nil {

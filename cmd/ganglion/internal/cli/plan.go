@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -151,10 +152,9 @@ func makePlan(
 	var b state.Backup
 	var err error
 	if snapshotFile != "" {
-		if b, err = readSnapshot(c, snapshotFile); err != nil {
+		if b, o.From, err = readSnapshot(c, snapshotFile); err != nil {
 			return preview, err
 		}
-		o.From = &b
 	}
 
 	d := client.Declaration{Set: o.Set}
@@ -176,7 +176,7 @@ func makePlan(
 		annotateIgnoredDeletions(d.Intents, preview.Packages)
 		return preview, err
 	}
-	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, scenario); preview.Err != nil {
+	if preview, err = c.mesh().PlanFrom(ctx, bytes.NewReader(o.From), d, scenario); preview.Err != nil {
 		return preview, fmt.Errorf("plan from %s: %w", snapshotFile, err)
 	} else if err == nil {
 		fmt.Fprintf(c.errs, "as of %s\n", summariseSnapshot(snapshotFile, b))

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
@@ -174,7 +175,7 @@ func TestRollbackWaitsForARunningAutomaticRollback(t *testing.T) {
 		crashing := strings.Replace(db, "[sleep]", `[exit, "1"]`, 1)
 		expect(t, m, 0, "", "", "apply --detach "+composeDir(t, "shop", crashing+service("web", "")+dataVolume))
 
-		for list, err := range client.New(client.Config{Agent: m.Up()[0].Client}).Watch(t.Context(), "shop-db") {
+		for list, err := range client.New(hidden.With(client.Config{}, m.Up()[0].Client)).Watch(t.Context(), "shop-db") {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -202,7 +203,7 @@ func TestApplyAcceptsComposeOptions(t *testing.T) {
 		expect(t, m, exitUsage, "--profile is for Compose projects", "", "apply --profile admin "+dir+"/web.hcl")
 		expect(t, m, exitUsage, "only Compose files are merged", "", "validate "+dir+"/web.hcl "+more)
 
-		mesh := client.New(client.Config{Agent: m.Up()[0].Client})
+		mesh := client.New(hidden.With(client.Config{}, m.Up()[0].Client))
 		d, err := mesh.LoadWith(t.Context(), first, client.LoadOptions{Offline: true})
 		if _, applied := mesh.Apply(t.Context(), d); err != nil || applied == nil {
 			t.Errorf("a project that was not compared with the mesh: %v, %v", err, applied)
@@ -213,7 +214,7 @@ func TestApplyAcceptsComposeOptions(t *testing.T) {
 // applyAsEarlier declares a project as earlier releases did: in their form, and in no set.
 func applyAsEarlier(t *testing.T, m *virtual.Mesh, dir, set string) {
 	t.Helper()
-	mesh := client.New(client.Config{Agent: m.Up()[0].Client})
+	mesh := client.New(hidden.With(client.Config{}, m.Up()[0].Client))
 	d, err := mesh.LoadWith(t.Context(), dir, client.LoadOptions{Project: client.ProjectOptions{Form: client.FormEarlier}})
 	if err != nil {
 		t.Fatal(err)
@@ -300,11 +301,11 @@ func TestCopyDataFillsVolumesOnceBeforeStart(t *testing.T) {
 
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
-		mesh := client.New(client.Config{Agent: h1.Client, LookupEnv: func(string) (string, bool) { return "", false }, Notify: func(n client.Notice) {
+		mesh := client.New(hidden.With(client.Config{LookupEnv: func(string) (string, bool) { return "", false }, Notify: func(n client.Notice) {
 			if strings.Contains(n.Text, ": copied ") {
 				interrupt()
 			}
-		}})
+		}}, h1.Client))
 		d, err := mesh.LoadWith(ctx, dir, client.LoadOptions{Project: client.ProjectOptions{CopyData: true}})
 		if err != nil {
 			t.Fatal(err)

@@ -10,13 +10,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 func TestApplyUploadsLocalSecrets(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1, Live: map[string]int{"db": 1}}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
-		mesh := client.New(client.Config{Agent: m.Hosts[0].Client})
+		mesh := client.New(hidden.With(client.Config{}, m.Hosts[0].Client))
 		declare := func(set, value, mode string) client.Declaration {
 			db := virtual.App("db", 1)
 			db.Secrets, db.Run.Env = map[string]intent.Secret{"pw": {}}, map[string]string{"URL": "pg://" + intent.SecretValue("pw") + "@db", "MODE": mode}

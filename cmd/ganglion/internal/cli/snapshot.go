@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -176,7 +177,7 @@ func fetchSnapshot(ctx context.Context, staleReader *client.Stale) (state.Backup
 // addMeshKeys adds the mesh's keys to a snapshot, if the agent has them and the caller may read them. Missing keys are an
 // error only if the mesh has secrets.
 func addMeshKeys(ctx context.Context, c *cli, b *state.Backup) error {
-	keys, err := c.mesh().SnapshotKeys(ctx)
+	keys, err := wire.SnapshotKeys(ctx, c.mesh())
 	hasSecrets := state.SecretsOf(b.State).Len() > 0
 	if isCode(err, api.CodeRejected) || isCode(err, api.CodeDenied) {
 		if hasSecrets {
@@ -196,22 +197,23 @@ func addMeshKeys(ctx context.Context, c *cli, b *state.Backup) error {
 	return err
 }
 
-// readSnapshot reads a file that snapshot save wrote. The path "-" is standard input.
-func readSnapshot(c *cli, path string) (state.Backup, error) {
+// readSnapshot reads a file that snapshot save wrote, and also returns its bytes. The path "-" is standard input.
+func readSnapshot(c *cli, path string) (state.Backup, []byte, error) {
 	in := c.in
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return state.Backup{}, usagef("read snapshot: %w", err)
+			return state.Backup{}, nil, usagef("read snapshot: %w", err)
 		}
 		defer f.Close()
 		in = f
 	}
-	b, err := state.ReadBackup(in)
+	var file bytes.Buffer
+	b, err := state.ReadBackup(io.TeeReader(in, &file))
 	if err != nil {
-		return b, usagef("%s: %w", path, err)
+		return b, nil, usagef("%s: %w", path, err)
 	}
-	return b, nil
+	return b, file.Bytes(), nil
 }
 
 func snapshotRestoreCommand(c *cli) *cobra.Command {
@@ -238,24 +240,24 @@ returns when the change is committed, and ganglion status shows the progress.`,
 	cmd.Flags().StringVar(&packages, "packages", "", "push the packages in this directory, from a backup of the mesh")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreSnapshot(cmd.Context(), c, args[0], packages, wire.RestoreRequest{NewMesh: newMesh}, yes, f.isJSON())
+		return restoreSnapshot(cmd.Context(), c, args[0], packages, client.RestoreOptions{NewMesh: newMesh}, yes, f.isJSON())
 	}
 	return cmd
 }
 
-func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req wire.RestoreRequest, yes, asJSON bool) error {
+func restoreSnapshot(ctx context.Context, c *cli, path, packages string, o client.RestoreOptions, yes, asJSON bool) error {
 	operation := "restore " + path
 	if !yes && (!c.interactive || path == "-") {
 		c.interactive = false // standard input is the snapshot, or is not a terminal
 		return c.confirm(yes, operation, "")
 	}
 
-	b, err := readSnapshot(c, path)
+	b, file, err := readSnapshot(c, path)
 	if err != nil {
 		return err
 	}
-	req.Restore, req.SecretKeys, req.Check = b.State.ToRestoreCommand(), b.State.Trust().SecretKeys, true
-	resp, err := c.mesh().Restore(ctx, req)
+	o.Check = true
+	resp, err := c.mesh().Restore(ctx, bytes.NewReader(file), o)
 	if err != nil {
 		return err
 	}
@@ -269,8 +271,8 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req wir
 	for _, v := range resp.Parted {
 		fmt.Fprintln(c.errs, textfile.Escaped(v.DescribeHiddenFiles())+"; the files stay on their hosts")
 	}
-	if req.NewMesh {
-		printNotInSnapshot(c, req.Restore.Apps, packages != "")
+	if o.NewMesh {
+		printNotInSnapshot(c, b.State.ToRestoreCommand().Apps, packages != "")
 	}
 	for _, name := range resp.LostSecrets {
 		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
@@ -287,8 +289,8 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req wir
 		fmt.Fprintf(c.errs, "packages pushed from %s: %d\n", packages, n)
 	}
 
-	req.Check = false
-	if resp, err = c.mesh().Restore(ctx, req); err != nil {
+	o.Check = false
+	if resp, err = c.mesh().Restore(ctx, bytes.NewReader(file), o); err != nil {
 		return err
 	}
 	if asJSON {
@@ -328,7 +330,7 @@ func snapshotInspectCommand(c *cli) *cobra.Command {
 
 	f := formatFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		b, err := readSnapshot(c, args[0])
+		b, _, err := readSnapshot(c, args[0])
 		if err != nil {
 			return err
 		}

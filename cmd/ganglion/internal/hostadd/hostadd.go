@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
@@ -141,7 +142,7 @@ func (a *adder) runStep(ctx context.Context, s plan.Step) error {
 // agent returns the client of the agent at a destination.
 func (a *adder) agent(dest string) *client.Client {
 	if a.agents[dest] == nil {
-		a.agents[dest] = client.New(client.Config{Agent: a.SSH.Agent(dest)})
+		a.agents[dest] = client.New(hidden.With(client.Config{}, a.SSH.Agent(dest)))
 	}
 	return a.agents[dest]
 }
