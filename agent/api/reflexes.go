@@ -5,7 +5,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // RuleName returns the qualified name of a self-healing rule: "web/restart" for the rule "restart" of app "web", or just
@@ -80,10 +79,10 @@ type ReflexTarget struct {
 
 // ReflexFact is the current value of a variable on a host. Value is null if it is not known.
 type ReflexFact struct {
-	Var    string         `json:"var"`
-	Target string         `json:"target"`
-	Value  reflexes.Value `json:"value"`
-	AgeMS  int64          `json:"age_ms"`
+	Var    string      `json:"var"`
+	Target string      `json:"target"`
+	Value  ReflexValue `json:"value"`
+	AgeMS  int64       `json:"age_ms"`
 }
 
 // ReflexVar is one line of GET /v1/local/reflexes/vars: a variable, and its

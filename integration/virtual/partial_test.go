@@ -15,7 +15,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
 // noticedWithin is how long a host may need to notice a fault of the network. These hosts send no
@@ -148,7 +147,7 @@ func (b *halfBroken) judgeTable(history History, h *Host) {
 		if !reachableFor(noticedWithin) || history.Now-b.changed <= noticedWithin || len(b.Hosts) > allProbedUpTo {
 			continue
 		}
-		if slices.ContainsFunc(port.Backends, func(to names.Backend) bool { return !b.reaches(h.Name, to.Host) }) {
+		if slices.ContainsFunc(port.Backends, func(to api.Backend) bool { return !b.reaches(h.Name, to.Host) }) {
 			b.t.Fatalf("%s: %s sends to %v, although it can reach another copy of %s", history.Now, h.Name, port.Backends, app)
 		}
 		if slices.ContainsFunc(history.Running(app), func(s Span) bool { return !b.reaches(h.Name, s.Host) }) {

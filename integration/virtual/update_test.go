@@ -7,7 +7,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -54,7 +53,7 @@ func (u *update) sample() int {
 		port, _ := service.Port("http")
 		fewest = min(fewest, len(port.Backends))
 		u.note(func(id workload.CopyID) bool {
-			return slices.ContainsFunc(port.Backends, func(b names.Backend) bool { return b.N == id.N })
+			return slices.ContainsFunc(port.Backends, func(b api.Backend) bool { return b.N == id.N })
 		})
 	}
 	return fewest

@@ -27,21 +27,16 @@ const (
 )
 
 // Parse reads one file of declarations. filename is used in messages only. The intents
-// are valid, and have no defaults filled. The error is an *Error, and includes the
-// problems that packages intent and internal/spec/expr find, with their positions.
+// are valid, and have no defaults filled. The error is an *Error, and lists each
+// problem with its position.
 func Parse(filename string, src []byte) (intent.Intents, error) {
-	return ParseJudged(filename, src, nil)
+	return Options{}.Parse(filename, src)
 }
 
 // Judge is a callback that type-checks the conditions of a reflex rule. The caller supplies it, because this package does
 // not know which variables exist. It gets only rules that have passed Validate. The app name is "" for a top-level rule. The
 // error is an *intent.ValidationError, with paths relative to the rule.
 type Judge func(r intent.Reflex, app string) error
-
-// ParseJudged is like Parse, but also validates each reflex rule with the given callback.
-func ParseJudged(filename string, src []byte, judge Judge) (intent.Intents, error) {
-	return Options{Judge: judge}.Parse(filename, src)
-}
 
 // Options are the settings for reading declarations.
 type Options struct {
@@ -59,12 +54,7 @@ func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
 
 // ParsePath reads a file, or all *.hcl of a directory as one declaration. A
 // problem in the files is an *Error.
-func ParsePath(path string) (intent.Intents, error) { return ParsePathJudged(path, nil) }
-
-// ParsePathJudged is like ParsePath, but also validates each reflex rule with the given callback.
-func ParsePathJudged(path string, judge Judge) (intent.Intents, error) {
-	return Options{Judge: judge}.ParsePath(path)
-}
+func ParsePath(path string) (intent.Intents, error) { return Options{}.ParsePath(path) }
 
 // ParsePath is like the package-level ParsePath, with these options.
 func (o Options) ParsePath(path string) (intent.Intents, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -181,7 +182,10 @@ func ShowTarget(x reflexes.Explanation) api.ReflexTarget {
 		out.Target = x.Target.String()
 	}
 	for _, f := range x.Facts {
-		out.Facts = append(out.Facts, api.ReflexFact{reflexes.VariableName(f.Var, f.Target, x.Target), f.Target.String(), f.Value, f.Age.Milliseconds()})
+		out.Facts = append(out.Facts, api.ReflexFact{
+			Var: reflexes.VariableName(f.Var, f.Target, x.Target), Target: f.Target.String(),
+			Value: hidden.With(api.ReflexValue{}, f.Value), AgeMS: f.Age.Milliseconds(),
+		})
 	}
 	return out
 }

@@ -269,11 +269,9 @@ func (m *Manager) Describe() api.Services {
 	s, _ := m.cfg.Directory.watch()
 	out := api.Services{
 		Host: m.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.modeReason, Zone: m.namePublisher.zone,
-		Names: m.namePublisher.publishedLocations(), Current: s.current, View: s.view,
+		Names: m.namePublisher.publishedLocations(), Current: s.current,
 	}
-	if out.Services == nil {
-		out.Services = []names.Service{}
-	}
+	describeView(&out, s.view)
 	return out
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -60,7 +61,9 @@ func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 
 	values := map[reflexes.VarID][]api.ReflexFact{}
 	for _, v := range seen {
-		values[v.Var] = append(values[v.Var], api.ReflexFact{Var: v.Var.String(), Target: v.Target.String(), Value: v.Value, AgeMS: v.Age.Milliseconds()})
+		values[v.Var] = append(values[v.Var], api.ReflexFact{
+			Var: v.Var.String(), Target: v.Target.String(), Value: hidden.With(api.ReflexValue{}, v.Value), AgeMS: v.Age.Milliseconds(),
+		})
 	}
 
 	out := make([]api.ReflexVar, 0, len(ids))

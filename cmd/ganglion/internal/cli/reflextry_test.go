@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -12,7 +13,7 @@ func TestReflexTryPrintsEachHost(t *testing.T) {
 	target := func(verdict api.TrialVerdict, why string, facts ...api.ReflexFact) []api.TargetTrial {
 		return []api.TargetTrial{{Target: "unit:redis.service", Verdict: verdict, Why: why, Action: "restart()", Facts: facts}}
 	}
-	failed := api.ReflexFact{Var: "unit.state", Value: reflexes.Text("failed")}
+	failed := api.ReflexFact{Var: "unit.state", Value: hidden.With(api.ReflexValue{}, reflexes.Text("failed"))}
 	f := newFakeAgent(t)
 	f.answer("POST /v1/reflexes/try", api.Trial{Missing: []string{"h5"}, Hosts: []api.HostTrial{
 		{Host: "h1", Rules: []api.RuleTrial{{Rule: "redis", Targets: target(api.VerdictActs, "", failed)}}},

@@ -15,7 +15,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	nametable "github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
 func servicesCommand(c *cli) *cobra.Command {
@@ -39,7 +38,7 @@ get its new connections. It needs no leader.`,
 			return err
 		}
 		if len(args) == 1 {
-			services.Services = slices.DeleteFunc(services.Services, func(s nametable.Service) bool {
+			services.Services = slices.DeleteFunc(services.Services, func(s api.Service) bool {
 				key, _ := state.ParsePeerService(s.App)
 				return key.App != args[0]
 			})
@@ -66,10 +65,10 @@ get its new connections. It needs no leader.`,
 const maxShownBackends = 4
 
 func servicesTable(services api.Services, wide bool) *table {
-	published := slices.ContainsFunc(services.Services, func(s nametable.Service) bool {
-		return slices.ContainsFunc(s.Ports, func(p nametable.Port) bool { return p.Publish.IsValid() })
+	published := slices.ContainsFunc(services.Services, func(s api.Service) bool {
+		return slices.ContainsFunc(s.Ports, func(p api.ServicePort) bool { return p.Publish.IsValid() })
 	})
-	joined := slices.ContainsFunc(services.Services, func(s nametable.Service) bool { return serviceNetworksText(s) != intent.DefaultNetwork })
+	joined := slices.ContainsFunc(services.Services, func(s api.Service) bool { return serviceNetworksText(s) != intent.DefaultNetwork })
 
 	cells := func(all ...string) []string {
 		if !joined {
@@ -110,7 +109,7 @@ func servicesTable(services api.Services, wide bool) *table {
 }
 
 // serviceNetworksText lists the networks of a service.
-func serviceNetworksText(s nametable.Service) string {
+func serviceNetworksText(s api.Service) string {
 	var list []string
 	for _, id := range s.Networks {
 		list = append(list, networkText(id.Name, intent.Network{External: id.External, Internal: s.Internal}))
@@ -145,7 +144,7 @@ func portRangeText(addr netip.AddrPort, count int) string {
 }
 
 // backendText lists the addresses of a service's backends. Unless wide is set, it shortens a long list.
-func backendText(backends []nametable.Backend, wide bool) string {
+func backendText(backends []api.Backend, wide bool) string {
 	var list []string
 	for _, b := range backends {
 		list = append(list, strings.TrimSuffix(b.Addr.String(), ":0"))
