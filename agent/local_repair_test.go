@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -151,7 +152,7 @@ func TestRuleDryRunRunsCommandsOnlyIfPermitted(t *testing.T) {
 	try := func(c *wire.Client) api.TargetTrial {
 		t.Helper()
 		var trial api.Trial
-		if err := c.Post(t.Context(), "/v1/reflexes/try", nil, api.TrialOf(in), &trial); err != nil || len(trial.Hosts) != 1 {
+		if err := c.Post(t.Context(), "/v1/reflexes/try", nil, admit.TrialOf(in), &trial); err != nil || len(trial.Hosts) != 1 {
 			t.Fatalf("%+v, %v", trial, err)
 		}
 		return trial.Hosts[0].Rules[0].Targets[0]

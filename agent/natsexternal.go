@@ -11,7 +11,7 @@ import (
 
 	"github.com/nats-io/nkeys"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -54,7 +54,7 @@ func readCAs(path string) (*tls.Config, error) {
 func (c *Config) describeNATS() (urls []string, note string) {
 	var notes []string
 	for _, u := range c.NATS {
-		urls = append(urls, api.PublicURL(u))
+		urls = append(urls, passwords.PublicURL(u))
 	}
 	if !slices.Equal(urls, c.NATS) {
 		notes = append(notes, "passwords and tokens are left out: see nats in the agent's configuration")

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
@@ -160,7 +161,7 @@ func chooseMesh(list []savedBackup, requested, agentMesh string) (string, error)
 // lastBackups returns the newest backup of the mesh's state and of each copy, keyed by what was backed up. If a cutoff time
 // is given, later backups are ignored. Without a cutoff, a backup dated in the future is used only as a last resort.
 func lastBackups(list []savedBackup, mesh string, cutoff time.Time) map[string]savedBackup {
-	last, horizon := map[string]savedBackup{}, time.Now().Add(api.BackupSkew)
+	last, horizon := map[string]savedBackup{}, time.Now().Add(series.ClockSkew)
 	for _, b := range list {
 		earlier, found := last[b.subject]
 		tooNew := b.taken.Truncate(time.Second).After(cutoff)

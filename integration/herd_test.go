@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -232,7 +233,7 @@ func (h *herd) permitted(list []bolt) []bolt {
 		decided = slices.Concat(decided, h.told(x, "host.>"), h.told(x, "app.>"))
 	}
 	return slices.DeleteFunc(list, func(b bolt) bool {
-		why := fmt.Sprintf("reflex %s (act %d)", api.RuleName(b.Rule, b.App), b.Act)
+		why := fmt.Sprintf("reflex %s (act %d)", admit.RuleName(b.Rule, b.App), b.Act)
 		committed := slices.ContainsFunc(decided, func(e events.Event) bool {
 			return strings.Contains(string(e.Data), why) && strings.Contains(e.Subject+string(e.Data), b.host.Name)
 		})

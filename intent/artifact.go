@@ -32,7 +32,7 @@ func (in Intents) LocalArtifacts() []Problem {
 		})
 		if a.Run.Build != nil {
 			out = append(out, Problem{appPath(i, a) + ".run.build", "hosts build no images: declare the app with ganglion apply, which builds and pushes the image"})
-		} else if a.Run.UnresolvedImage() {
+		} else if a.Run.unresolvedImage() {
 			out = append(out, Problem{appPath(i, a) + ".run.image", syntax.Quote(a.Run.Image) +
 				" is not resolved, and hosts ask no registry: declare the app with ganglion apply, which sets run.digest and run.layers"})
 		}

@@ -95,7 +95,7 @@ func (a App) WithDefaults() App {
 	setDefault(&a.Disconnect.Policy, a.defaultDisconnectPolicy())
 	setDefault(&a.Disconnect.Grace, 5*Second)
 
-	if !a.Run.UnresolvedImage() { // an unresolved image may still bring its own stop signal
+	if !a.Run.unresolvedImage() { // an unresolved image may still bring its own stop signal
 		setDefault(&a.Stop.Signal, "SIGTERM")
 	}
 	setDefault(&a.Stop.Grace, 10*Second)

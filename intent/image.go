@@ -21,9 +21,9 @@ const (
 	MaxDevices = 32
 )
 
-// UnresolvedImage reports whether "ganglion apply" still has to build the image, or to look up its digest and layers. The
+// unresolvedImage reports whether "ganglion apply" still has to build the image, or to look up its digest and layers. The
 // mesh never receives such an app.
-func (r Run) UnresolvedImage() bool {
+func (r Run) unresolvedImage() bool {
 	return r.Build != nil || r.Image != "" && (r.Digest == "" || len(r.Layers) == 0)
 }
 

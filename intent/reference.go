@@ -118,7 +118,7 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		switch {
 		case hasPort:
 			other.checkCopyReference(f, ref, a.Name)
-		case len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose the port
+		case len(other.Ports) == 0 && other.Run.unresolvedImage(): // the image may expose the port
 		case !known && d.hasAllApps:
 			f.fail("%v: %s", ref, d.undeclaredMessage(ref.App))
 		case !known:

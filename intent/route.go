@@ -202,7 +202,7 @@ func (r Route) check(f field, a App) {
 	p, known := a.Ports[r.Port]
 	switch {
 	case r.Redirect != "" && r.Port == "":
-	case len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose a port once it is resolved
+	case len(a.Ports) == 0 && a.Run.unresolvedImage(): // the image may expose a port once it is resolved
 	case len(a.Ports) == 0:
 		port.fail("the route needs a port, but the app declares none; add port \"http\" {}")
 	case r.Port == "":

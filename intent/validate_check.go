@@ -55,7 +55,7 @@ func (c Check) checkProbeTarget(f field, a App) {
 	switch {
 	case !onPort && c.Port != "":
 		port.fail("a port is for http and tcp checks, not %s", c.Type)
-	case !onPort, len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose a port once it is resolved
+	case !onPort, len(a.Ports) == 0 && a.Run.unresolvedImage(): // the image may expose a port once it is resolved
 	case len(a.Ports) == 0:
 		port.fail("the check needs a port, but the app declares none; add port \"http\" {}")
 	case c.Port == "":

@@ -237,7 +237,7 @@ func (d *dependencyChecker) groupsByApp() map[string]*groupRules {
 
 	// Each match overwrites the previous one, so iterate backwards to end up with the first matching app of each group.
 	d.groupOfApp = make(map[string]*groupRules, len(partners))
-	for _, apps := range Groups(partners) {
+	for _, apps := range syntax.Groups(partners) {
 		g := &groupRules{apps: apps}
 		for _, name := range slices.Backward(apps) {
 			d.groupOfApp[name] = g

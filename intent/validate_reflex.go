@@ -123,7 +123,7 @@ func (a Action) check(f field) {
 	case "signal":
 		args.checkOneOf(a.Args["signal"], syntax.Signals()...)
 	case "webhook":
-		_, err := a.Webhook()
+		_, err := a.webhookURL()
 		f.at("target").failIf(err)
 		_, err = a.Body(nil)
 		args.failIf(err)

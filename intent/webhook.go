@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// Webhook parses the URL of a webhook action. It must be https, or http to the host itself.
-func (a Action) Webhook() (*url.URL, error) { return parseWebhookURL(a.Target, false) }
+// webhookURL parses the URL of a webhook action. It must be https, or http to the host itself.
+func (a Action) webhookURL() (*url.URL, error) { return parseWebhookURL(a.Target, false) }
 
 var errPlainHTTP = errors.New("is not over https")
 

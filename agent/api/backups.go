@@ -91,9 +91,6 @@ type CheckReport struct {
 	Removed []Backup `json:"removed,omitempty"` // the backups that the check removed, oldest first
 }
 
-// BackupSkew is how far the clock of a host may be ahead. A backup dated further in the future counts as misdated.
-const BackupSkew = 5 * time.Minute
-
 // BackupDoubt explains why the backup chosen for a restore may be the wrong one. A copy's backups do not always form a
 // single history. A new history, called a series, begins whenever the copy starts with empty data. A series forks when an
 // older backup is restored and the copy writes again. Backups from releases that recorded no lineage count as one more

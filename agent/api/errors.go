@@ -62,12 +62,6 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
-// NeedsRoot reports whether err denies a request that only root on a host may make.
-func NeedsRoot(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.NeedsRoot
-}
-
 // Invalid gives err the code CodeInvalid. It returns nil for nil.
 func Invalid(err error) error {
 	if err == nil {

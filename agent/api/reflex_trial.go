@@ -14,20 +14,6 @@ type TrialRule struct {
 	Reflex intent.Reflex `json:"reflex"`
 }
 
-// TrialOf returns the request that tries all reflexes of the intents.
-func TrialOf(in intent.Intents) TrialRequest {
-	req := TrialRequest{Senses: in.Senses}
-	for _, r := range in.Reflexes {
-		req.Rules = append(req.Rules, TrialRule{Reflex: r})
-	}
-	for _, a := range in.Apps {
-		for _, r := range a.Reflexes {
-			req.Rules = append(req.Rules, TrialRule{a.Name, r})
-		}
-	}
-	return req
-}
-
 // Trial is the answer to a TrialRequest.
 type Trial struct {
 	Hosts   []HostTrial `json:"hosts"`

@@ -1,26 +1,6 @@
 package api
 
-import (
-	"strings"
-
-	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/intent"
-)
-
-// RuleName returns the qualified name of a self-healing rule: "web/restart" for the rule "restart" of app "web", or just
-// "restart" if it belongs to no app.
-func RuleName(reflex, app string) string {
-	return state.RuleKey(app, reflex)
-}
-
-// SplitRule splits a qualified rule name such as "web/restart" into the short name and the app. It is the inverse of
-// RuleName.
-func SplitRule(rule string) (reflex, app string) {
-	if app, reflex, ok := strings.Cut(rule, "/"); ok {
-		return reflex, app
-	}
-	return rule, ""
-}
+import "github.com/ganglion-mesh/ganglion/intent"
 
 // Reflex is one line of GET /v1/reflexes: a reflex as declared.
 type Reflex struct {

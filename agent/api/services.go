@@ -4,7 +4,6 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -113,18 +112,6 @@ const (
 	NamesDNS      = "dns"      // the agent's DNS server
 	NamesResolved = "resolved" // systemd-resolved forwards queries to the agent's DNS server
 )
-
-// LinkNote returns a sentence on whether the overlay link encrypts traffic. link is "" if the mesh has not chosen one yet.
-func LinkNote(link string) string {
-	const traffic = `traffic of copies with network = "own" between hosts `
-	switch link {
-	case state.LinkWireGuard:
-		return traffic + "is encrypted (link=wireguard)"
-	case state.LinkVXLAN:
-		return traffic + "is not encrypted (link=vxlan); if the kernels of all hosts have WireGuard, run: ganglion mesh set link=wireguard"
-	}
-	return traffic + "is encrypted only if the kernels of all hosts have WireGuard; to require that, run: ganglion mesh set link=wireguard"
-}
 
 // The outcomes of trying a port from another host.
 const (

@@ -1,8 +1,5 @@
 package api
 
-// DevMesh is the name of the mesh that the command ganglion dev creates.
-const DevMesh = "dev"
-
 // Sets is the answer of GET /v1/sets.
 type Sets struct {
 	Apps []SetApp `json:"apps"` // the apps with their sets, sorted by app name

@@ -9,7 +9,6 @@ package api
 import (
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -91,11 +90,6 @@ type MeshSettings struct {
 	LinkMTU   int    `json:"link_mtu,omitempty"`   // MTU of the tunnel between hosts, from 576 to 1420
 
 	topology.Boundaries
-}
-
-// Network returns the settings of the network of copies.
-func (s MeshSettings) Network() state.NetworkSettings {
-	return state.NetworkSettings{Range: s.CopyRange, Link: s.Link, Port: s.LinkPort, MTU: s.LinkMTU}
 }
 
 // MeshSet is the answer of POST /v1/mesh.
@@ -203,16 +197,6 @@ type HostSettings struct {
 	// yet. The field Turn is true while it is applying them.
 	Waits string `json:"waits,omitempty"`
 	Turn  bool   `json:"turn,omitempty"`
-}
-
-// Alive counts the hosts that are alive and report no trouble in their Note field.
-func Alive(hosts []Host) (n int) {
-	for _, h := range hosts {
-		if h.Status == "alive" && h.Note == "" {
-			n++
-		}
-	}
-	return n
 }
 
 // HostAddress is a floating address that a host holds, with the fencing token of its lease.

@@ -211,7 +211,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	}
 
 	cs.Network = a.Versions[cs.Version].Run.Network
-	cs.SetOwnAddr(c.obs.Addr)
+	SetOwnAddr(&cs, c.obs.Addr)
 	switch {
 	case !c.host.obs.Alive:
 		cs.State = topology.CopyLost

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // ColocationGroup is a set of apps that must run on the same host, because they share volumes or a network namespace, or name
@@ -88,7 +89,7 @@ func (s *State) findGroups() (groups map[string]*ColocationGroup) {
 		}
 	}
 
-	for _, apps := range intent.Groups(partners) {
+	for _, apps := range syntax.Groups(partners) {
 		if groups == nil {
 			groups = make(map[string]*ColocationGroup, len(partners))
 		}

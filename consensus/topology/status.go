@@ -283,22 +283,6 @@ type CopyStatus struct {
 	Presumed bool `json:"presumed,omitempty"`
 }
 
-// SetHostAddr records the address of the copy's host.
-func (c *CopyStatus) SetHostAddr(addr string) {
-	if c.Network == "" {
-		c.Addr = addr
-	} else {
-		c.HostAddr = addr
-	}
-}
-
-// SetOwnAddr records the address of a copy with a network of its own, if it is valid.
-func (c *CopyStatus) SetOwnAddr(addr netip.Addr) {
-	if addr.IsValid() {
-		c.Network, c.Addr = intent.NetworkOwn, addr.String()
-	}
-}
-
 // PublishedAt returns the address at which the host of a copy publishes a port. It is not valid if
 // the port is not published. s may be nil.
 func (s *ServiceStatus) PublishedAt(c CopyStatus, port string) netip.AddrPort {

@@ -27,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
@@ -230,7 +231,7 @@ func (r *Rig) AwaitHosts(n int) {
 				if err := h.Get(path, &hosts); err != nil {
 					return err
 				}
-				if alive := api.Alive(hosts); alive != n {
+				if alive := statustext.CountAlive(hosts); alive != n {
 					return fmt.Errorf("%s%s tells of %d hosts alive, want %d: %+v", h.Name, path, alive, n, hosts)
 				}
 			}

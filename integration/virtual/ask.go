@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // askPatience is how long a client waits for one agent before it asks another.
@@ -167,7 +168,7 @@ func (m *Mesh) members(ctx context.Context, n int) error {
 			if err := m.Get(ctx, path, nil, &hosts, h); err != nil {
 				return fmt.Errorf("%s: %w", h.Name, err)
 			}
-			if alive := api.Alive(hosts); alive != n {
+			if alive := statustext.CountAlive(hosts); alive != n {
 				return fmt.Errorf("%s%s: %d alive of %+v", h.Name, path, alive, hosts)
 			}
 		}

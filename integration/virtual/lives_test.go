@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // TestMeshSurvivesRandomMachineEvents takes five hosts through random events in the life of a machine. The operator types only what the
@@ -270,8 +271,8 @@ func (s *site) check() error {
 		for _, listed := range hosts {
 			names = append(names, listed.Name)
 		}
-		if slices.Sort(names); v.Host != s.members[h] || !slices.Equal(names, want) || api.Alive(hosts) != len(want) {
-			return fmt.Errorf("%s is host %s, and lists %v, %d of them alive; want host %s of %v", h.Name, v.Host, names, api.Alive(hosts), s.members[h], want)
+		if slices.Sort(names); v.Host != s.members[h] || !slices.Equal(names, want) || statustext.CountAlive(hosts) != len(want) {
+			return fmt.Errorf("%s is host %s, and lists %v, %d of them alive; want host %s of %v", h.Name, v.Host, names, statustext.CountAlive(hosts), s.members[h], want)
 		}
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
@@ -100,7 +101,7 @@ func permitted(t *testing.T, m *Mesh, list []act) []act {
 		t.Fatalf("no eviction is on record: %v", err)
 	}
 	return slices.DeleteFunc(list, func(a act) bool {
-		why := fmt.Sprintf("evicted by reflex %s (act %d)", api.RuleName(a.Rule, a.App), a.Act)
+		why := fmt.Sprintf("evicted by reflex %s (act %d)", admit.RuleName(a.Rule, a.App), a.Act)
 		return a.Result == unknownResult && !strings.Contains(decided.String(), why)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
@@ -46,7 +47,7 @@ func (j *Judge) Rule(r intent.Reflex, app string) (*reflexes.Rule, error) {
 	if err != nil {
 		return nil, err
 	}
-	rule.Name = api.RuleName(r.Name, app)
+	rule.Name = RuleName(r.Name, app)
 	return rule, nil
 }
 
@@ -188,4 +189,33 @@ func ShowTarget(x reflexes.Explanation) api.ReflexTarget {
 		})
 	}
 	return out
+}
+
+// TrialOf returns the request that tries all reflexes of the intents.
+func TrialOf(in intent.Intents) api.TrialRequest {
+	req := api.TrialRequest{Senses: in.Senses}
+	for _, r := range in.Reflexes {
+		req.Rules = append(req.Rules, api.TrialRule{Reflex: r})
+	}
+	for _, a := range in.Apps {
+		for _, r := range a.Reflexes {
+			req.Rules = append(req.Rules, api.TrialRule{a.Name, r})
+		}
+	}
+	return req
+}
+
+// RuleName returns the qualified name of a self-healing rule: "web/restart" for the rule "restart" of app "web", or just
+// "restart" if it belongs to no app.
+func RuleName(reflex, app string) string {
+	return state.RuleKey(app, reflex)
+}
+
+// SplitRule splits a qualified rule name such as "web/restart" into the short name and the app. It is the inverse of
+// RuleName.
+func SplitRule(rule string) (reflex, app string) {
+	if app, reflex, ok := strings.Cut(rule, "/"); ok {
+		return reflex, app
+	}
+	return rule, ""
 }

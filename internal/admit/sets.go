@@ -13,3 +13,6 @@ func SetsIn(state *state.State) api.Sets {
 	}
 	return sets
 }
+
+// DevMesh is the name of the mesh that the command ganglion dev creates.
+const DevMesh = "dev"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -39,7 +40,7 @@ func (f troubleFinder) findReflexTroubles() (out []finding) {
 		}
 		up++
 		for _, t := range h.Reflexes {
-			rule := api.RuleName(t.Reflex, t.App)
+			rule := admit.RuleName(t.Reflex, t.App)
 			byRule[rule] = append(byRule[rule], reflexTroubleOnHost{t, h.Name})
 		}
 	}

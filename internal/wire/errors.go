@@ -70,3 +70,9 @@ func readError(resp *http.Response) error {
 	}
 	return e
 }
+
+// NeedsRoot reports whether err denies a request that only root on a host may make.
+func NeedsRoot(err error) bool {
+	e, ok := errors.AsType[*api.Error](err)
+	return ok && e.NeedsRoot
+}

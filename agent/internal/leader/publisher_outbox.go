@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -113,7 +113,7 @@ func maintenanceEvent(f state.MaintenanceEvent, by string) events.Payload {
 }
 
 func stageEvent(c state.RuleRolloutEvent, host string) (subject string, data events.Payload) {
-	rule, app := api.SplitRule(c.Rule)
+	rule, app := admit.SplitRule(c.Rule)
 	subject = eventlog.ReflexSubject(rule, host)
 	if c.Reach == state.ReachTaken {
 		return subject, events.ReflexReverted{Rule: rule, App: app, Reason: c.Why, Former: c.Former}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
@@ -83,7 +83,7 @@ func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, 
 
 // environment returns the environment variables of a hook.
 func (r *hookRunner) environment(o ApprovedAction) []string {
-	rule, app := api.SplitRule(o.Rule)
+	rule, app := admit.SplitRule(o.Rule)
 	facts, _ := json.Marshal(factValuesByVariable(o.Facts, o.Target)) // cannot fail, because the values were already JSON
 	env := []string{
 		"GANGLION_HOST=" + r.self.Name, "GANGLION_REFLEX=" + rule, "GANGLION_TARGET=" + o.Target.String(),

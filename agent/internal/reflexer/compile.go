@@ -46,7 +46,7 @@ func (r *ruleCache) update(
 			next[v.name] = c
 
 			one := api.LocalReflex{Reflex: admit.ShowReflex(v.reflex, d.app)}
-			one.Name += strings.TrimPrefix(v.name, api.RuleName(d.reflex.Name, d.app))
+			one.Name += strings.TrimPrefix(v.name, admit.RuleName(d.reflex.Name, d.app))
 			if v.stage.ID != 0 {
 				one.Stage = cmp.Or(v.stage.Why, "in force on this host, on trial")
 			}

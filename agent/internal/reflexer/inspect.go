@@ -39,7 +39,7 @@ func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, 
 		targets[x.Rule] = append(targets[x.Rule], one)
 	}
 	for i, l := range all {
-		all[i].Targets = append([]api.ReflexTarget{}, targets[api.RuleName(l.Name, l.App)]...)
+		all[i].Targets = append([]api.ReflexTarget{}, targets[admit.RuleName(l.Name, l.App)]...)
 	}
 	return all, nil
 }
@@ -146,7 +146,7 @@ func (r *Runtime) resolveRules(selector api.ReflexAbout) (rules []string, target
 	}
 	found, err := r.findReflexes(selector.Name)
 	for _, l := range found {
-		rules = append(rules, api.RuleName(l.Name, l.App))
+		rules = append(rules, admit.RuleName(l.Name, l.App))
 	}
 	return rules, target, err
 }

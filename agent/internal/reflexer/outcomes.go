@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -34,7 +34,7 @@ type outcomeRecorder struct {
 // record emits an outcome as an event, with one write and no flush, and queues the webhooks of a finished action.
 func (r *outcomeRecorder) record(outcome ruleOutcome) {
 	r.stages.recordOutcome(outcome)
-	rule, app := api.SplitRule(baseRuleName(outcome.Rule))
+	rule, app := admit.SplitRule(baseRuleName(outcome.Rule))
 	target := ""
 	if outcome.Target != (reflexes.Target{}) {
 		target = outcome.Target.String()
@@ -110,7 +110,7 @@ func (r *outcomeRecorder) recordRuleOff(name string, why error) {
 
 // recordUndeliveredWebhook emits an event for a webhook that could not be delivered.
 func (r *outcomeRecorder) recordUndeliveredWebhook(h webhook, err error) {
-	rule, app := api.SplitRule(h.rule)
+	rule, app := admit.SplitRule(h.rule)
 	data := events.ReflexSuppressed{
 		Rule: rule, App: app, Target: h.target, Facts: map[string]json.RawMessage{}, Action: fmt.Sprintf("webhook(%q)",
 			h.url), Reason: "not delivered: " + err.Error(),

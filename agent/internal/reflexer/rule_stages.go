@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -61,7 +61,7 @@ type ruleVersion struct {
 // ruleVersionsToLoad returns the rules for a declared reflex: the reflex itself and, where it is not yet
 // in force, its former version.
 func ruleVersionsToLoad(d declaredReflex, rollouts []state.RuleStage) []ruleVersion {
-	name := api.RuleName(d.reflex.Name, d.app)
+	name := admit.RuleName(d.reflex.Name, d.app)
 	i := slices.IndexFunc(rollouts, func(st state.RuleStage) bool { return st.Rule == name })
 	if i < 0 {
 		return []ruleVersion{{name: name, reflex: d.reflex}}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -50,7 +51,7 @@ func (s *ruleSet) findRulesByName(name string) []api.LocalReflex {
 	defer s.mu.Unlock()
 	out := []api.LocalReflex{}
 	for _, l := range s.descriptions {
-		if name == "" || baseRuleName(l.Name) == name || api.RuleName(baseRuleName(l.Name), l.App) == name {
+		if name == "" || baseRuleName(l.Name) == name || admit.RuleName(baseRuleName(l.Name), l.App) == name {
 			out = append(out, l)
 		}
 	}

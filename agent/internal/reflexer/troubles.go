@@ -22,7 +22,7 @@ type troubleList struct {
 func (l *troubleList) replace(troubles []reflexes.RuleTrouble) {
 	var found []api.ReflexTrouble
 	for _, t := range troubles {
-		name, app := api.SplitRule(baseRuleName(t.Rule))
+		name, app := admit.SplitRule(baseRuleName(t.Rule))
 		if n := len(found); n > 0 && found[n-1].Reflex == name && found[n-1].App == app {
 			continue
 		}
@@ -55,7 +55,7 @@ func (r *Runtime) RulesNeedingAttention() []api.ReflexTrouble {
 		}
 	}
 	for _, stage := range r.cfg.Assignments.Current().Stages {
-		if name, app := api.SplitRule(stage.Rule); stage.TakenBack {
+		if name, app := admit.SplitRule(stage.Rule); stage.TakenBack {
 			add(api.ReflexTrouble{Reflex: name, App: app, State: reflexes.TroubleTakenBack, Why: stage.Why})
 		}
 	}

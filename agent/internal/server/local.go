@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -146,8 +147,8 @@ func (l *localAPI) localCopyStatus(c copies.CopyReport) topology.CopyStatus {
 		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinWarnings(l.warnings.List()),
 		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit, Selected: c.Selected.Ports(),
 	}
-	cs.SetOwnAddr(c.Addr)
-	cs.SetHostAddr(l.self.IP())
+	planner.SetOwnAddr(&cs, c.Addr)
+	planner.SetHostAddr(&cs, l.self.IP())
 	return cs
 }
 

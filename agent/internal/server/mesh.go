@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
@@ -186,7 +187,7 @@ func meshSettingsCommands(req api.MeshSettings) (cmds []state.Command, set api.M
 		}
 		cmds, set.Boundaries = append(cmds, state.Command{Boundaries: &b}), b
 	}
-	if n := req.Network(); n != (state.NetworkSettings{}) {
+	if n := admit.NetworkSettingsOf(req); n != (state.NetworkSettings{}) {
 		if err := n.Check(); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}

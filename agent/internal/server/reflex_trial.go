@@ -52,7 +52,7 @@ func (ta *trialsAPI) postTrial(r *http.Request, body []byte) (any, error) {
 	}
 
 	mayApply := rightsOf(r).Allows(topology.CanWrite) && checkRepairConsentAccess(r, state, intents) == nil
-	return ta.tryOnAllHosts(r.Context(), state, api.TrialOf(intents), mayApply, trialSenseTimeout), nil
+	return ta.tryOnAllHosts(r.Context(), state, admit.TrialOf(intents), mayApply, trialSenseTimeout), nil
 }
 
 // checkTrial validates the rules and senses of a trial, and returns them with their defaults. An app of the result has only its
@@ -78,7 +78,7 @@ func checkTrial(req api.TrialRequest) (intent.Intents, error) {
 		}
 		switch {
 		case err != nil:
-			return checked, api.Errorf(api.CodeInvalid, "try reflex %s: %v", state.Clip(api.RuleName(rule.Reflex.Name, rule.App)), err)
+			return checked, api.Errorf(api.CodeInvalid, "try reflex %s: %v", state.Clip(admit.RuleName(rule.Reflex.Name, rule.App)), err)
 		case rule.App == "":
 			checked.Reflexes = append(checked.Reflexes, one.Reflexes...)
 		default:
@@ -137,7 +137,7 @@ func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *state.State, tria
 // planWarnings tries the new and changed rules of a plan, without running new commands. It warns of those that would act at
 // once, and of those that no host lets act.
 func (ta *trialsAPI) planWarnings(ctx context.Context, state *state.State, intents intent.Intents) (warnings []string) {
-	req := api.TrialOf(intents)
+	req := admit.TrialOf(intents)
 	req.Rules = slices.DeleteFunc(req.Rules, func(rule api.TrialRule) bool {
 		return rule.Reflex.Mode == intent.ModeObserve || state.HasReflex(rule.App, rule.Reflex)
 	})
@@ -153,7 +153,7 @@ func (ta *trialsAPI) planWarnings(ctx context.Context, state *state.State, inten
 }
 
 func warningsOfTrial(rule api.TrialRule, trial api.Trial) (warnings []string) {
-	name := api.RuleName(rule.Reflex.Name, rule.App)
+	name := admit.RuleName(rule.Reflex.Name, rule.App)
 	var acting, actions, refusals []string
 	able := false
 	for _, host := range trial.Hosts {

@@ -44,7 +44,7 @@ func (ra *reflexesAPI) getReflexRules(r *http.Request, _ []byte) (any, error) {
 		if rule, err := judge.Rule(r.Declared, r.App); err == nil {
 			admit.DescribeReflex(&out[i], rule)
 		}
-		if st, ok := state.RuleRollout(api.RuleName(r.Name, r.App)); ok {
+		if st, ok := state.RuleRollout(admit.RuleName(r.Name, r.App)); ok {
 			out[i].Stage = st.String() + stageWaitReason(ra.leader.Decision(), st.Rule)
 		}
 	}

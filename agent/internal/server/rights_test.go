@@ -3,12 +3,12 @@ package server
 import (
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestPermissionErrorSaysWhetherTheRequestNeedsRoot(t *testing.T) {
 	for permission, want := range map[routePermission]bool{readApp: false, writeMesh: false, asAdmin: true, atSocket: true} {
-		if got := api.NeedsRoot(permission.deniedf("denied")); got != want {
+		if got := wire.NeedsRoot(permission.deniedf("denied")); got != want {
 			t.Errorf("%s: needs root: %t", permission, got)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
@@ -140,7 +141,7 @@ func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyReques
 		}
 		for _, reflex := range app.Reflexes {
 			if !state.RuleAffectsOnlyApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
-				return deniedError(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
+				return deniedError(op, "declare reflex "+admit.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func (aa *appsAPI) getAppSets(r *http.Request, _ []byte) (any, error) {
 	}
 	sets := visibleAppSets(r, state)
 	sets.Level, sets.OwnNetworks = state.FeatureLevel(), maySupportNetNamespaces(obs)
-	sets.Dev = state.MeshName() == api.DevMesh &&
+	sets.Dev = state.MeshName() == admit.DevMesh &&
 		!slices.ContainsFunc(aa.view.pool.Members(), func(m gossip.Member) bool { return !net.ParseIP(m.Addr).IsLoopback() })
 	if node := aa.raft.Node(); node != nil {
 		if sets.Level = node.UsableFeatureLevel(r.Context()); !node.Status().Leader {

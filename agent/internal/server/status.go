@@ -191,7 +191,7 @@ func (s *statusAPI) addHostAddrsAndNotes(copies []topology.CopyStatus) {
 	now := time.Now()
 	for i, c := range copies {
 		if r, ok := s.reports.Of(c.Host, now).LastKnown(); ok {
-			copies[i].SetHostAddr(r.Addr)
+			planner.SetHostAddr(&copies[i], r.Addr)
 			copies[i].HostNote = mesh.JoinWarnings(r.Notes)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
@@ -261,8 +262,8 @@ func TestCopyWithItsOwnNetworkLinksOnlyToPublishedPorts(t *testing.T) {
 			st.Service.Published = map[string]netip.AddrPort{"http": intent.Port{Publish: publish}.Published()}
 		}
 		st.Copies[0].Ports = st.Service.Ports
-		st.Copies[0].SetOwnAddr(netip.MustParseAddr("10.198.1.2"))
-		st.Copies[0].SetHostAddr("192.0.2.1")
+		planner.SetOwnAddr(&st.Copies[0], netip.MustParseAddr("10.198.1.2"))
+		planner.SetHostAddr(&st.Copies[0], "192.0.2.1")
 		if a := Build(in, now).Apps[0]; a.Address != want || a.Copies[0].OwnAddr != "10.198.1.2" {
 			t.Errorf("publish = %q: %+v, want %+v", publish, a, want)
 		}

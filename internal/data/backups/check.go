@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
@@ -90,7 +91,7 @@ func checkLastBackups(state *state.State, target string, reported map[topology.C
 	}
 
 	var lost []string
-	horizon := now.Add(api.BackupSkew)
+	horizon := now.Add(series.ClockSkew)
 	for key, last := range reported {
 		sameOrLater := func(taken time.Time) bool { return taken.Equal(last) || taken.After(last) && !taken.After(horizon) }
 		if !slices.ContainsFunc(saved[key.String()], sameOrLater) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -49,7 +48,7 @@ func expiredSnapshots(state *state.State, target string, list []restic.Snapshot,
 // backup makes the data's lineage branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
 // are also kept, and do not count against the policy.
 func expiredInSeries(state *state.State, keep restic.RetentionPolicy, backups []restic.Snapshot, now time.Time) []restic.Snapshot {
-	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
+	horizon, stays := now.Add(series.ClockSkew), map[string]bool{}
 	for _, b := range series.LastOfEachFork(snapshotsToBackups(state, "", backups), horizon) {
 		stays[b.ID] = true
 	}

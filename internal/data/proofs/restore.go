@@ -13,12 +13,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
@@ -143,7 +143,7 @@ func (t *Prover) findBackup(ctx context.Context, assigned state.HostAssignments,
 	backup, found := backups.LatestRestorableSnapshot(list, backups.SnapshotSubjectForCopy(t.cfg.Mesh, key), t.cfg.MeshID, order.Lineage)
 	listed := slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.ID == reported.Snapshot })
 	// hosts report whole milliseconds
-	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(api.BackupSkew))
+	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(series.ClockSkew))
 	switch {
 	case !found:
 		err = fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", order.Backup.To, key)

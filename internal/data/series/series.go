@@ -26,7 +26,7 @@ func ChooseSeries(list []api.Backup, present topology.Lineage, at time.Time) (ch
 		present = ""
 	}
 
-	horizon := time.Now().Add(api.BackupSkew)
+	horizon := time.Now().Add(ClockSkew)
 	candidates := findRestoreCandidates(list, horizon)
 	best := candidates[0]
 	for _, b := range candidates {
@@ -120,3 +120,6 @@ func LeadingUpTo(list []api.Backup, last api.Backup) (line []api.Backup) {
 func SeriesOf(list []api.Backup, l topology.Lineage) []api.Backup {
 	return slices.DeleteFunc(slices.Clone(list), func(b api.Backup) bool { return b.Lineage.FirstBranchID() != l.FirstBranchID() })
 }
+
+// ClockSkew is how far the clock of a host may be ahead. A backup dated further in the future counts as misdated.
+const ClockSkew = 5 * time.Minute

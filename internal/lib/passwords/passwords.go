@@ -1,4 +1,4 @@
-// Package passwords guesses which variables of a foreign file hold passwords.
+// Package passwords guesses which variables of a foreign file hold passwords, and removes passwords from URLs.
 package passwords
 
 import "github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // AcceptHostNetwork is the entry of Options.Accept by which the user agrees to Options.HostNetwork.
@@ -93,7 +94,7 @@ func groupOf(name string, apps []intent.App) []string {
 	for _, a := range apps {
 		partners[a.Name] = a.Partners()
 	}
-	for _, group := range intent.Groups(partners) {
+	for _, group := range syntax.Groups(partners) {
 		if slices.Contains(group, name) {
 			return group
 		}

@@ -27,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/lib/idle"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
 	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -248,7 +249,7 @@ func parseNATS(v settingValue) ([]string, error) {
 	}
 	for _, u := range v.list {
 		if !strings.HasPrefix(u, "nats://") && !strings.HasPrefix(u, "tls://") {
-			return nil, fmt.Errorf("%s: nats: %q: want embedded, or nats://HOST:PORT of existing servers", v.origin, api.PublicURL(u))
+			return nil, fmt.Errorf("%s: nats: %q: want embedded, or nats://HOST:PORT of existing servers", v.origin, passwords.PublicURL(u))
 		}
 	}
 	return v.list, nil

@@ -175,7 +175,7 @@ func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*
 
 // awaitsChoiceOfLink reports whether this apply makes the mesh choose its link, and waits long enough to learn the result.
 func (a *applyCmd) awaitsChoiceOfLink(resp api.ApplyResponse) bool {
-	return !a.detach && len(resp.Versions) > 0 && slices.Contains(resp.LinkWarnings, api.LinkNote(""))
+	return !a.detach && len(resp.Versions) > 0 && slices.Contains(resp.LinkWarnings, admit.LinkNote(""))
 }
 
 // warnOfUnencryptedLink prints a warning if this apply made the mesh choose its link, unless it has chosen WireGuard.
@@ -184,7 +184,7 @@ func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResp
 		return
 	}
 	if m, _ := a.cli.mesh().Mesh(ctx); m.Link != state.LinkWireGuard { // after an error, the link is unknown
-		printWarnings(a.cli, api.LinkNote(m.Link))
+		printWarnings(a.cli, admit.LinkNote(m.Link))
 	}
 }
 

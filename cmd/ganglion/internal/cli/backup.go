@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -142,7 +143,7 @@ func printBackupNotes(c *cli, list []api.Backup, now time.Time) {
 		if b.ProofFailed {
 			failed = append(failed, b.ID)
 		}
-		if b.Taken.After(now.Add(api.BackupSkew)) {
+		if b.Taken.After(now.Add(series.ClockSkew)) {
 			misdated = append(misdated, b.ID)
 		}
 	}

@@ -151,7 +151,7 @@ func userErrorText(err error) string {
 		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: "+
 			"upgrade the agents of all voters first (ganglion peers lists them)", field)
 	}
-	if api.NeedsRoot(err) {
+	if wire.NeedsRoot(err) {
 		return text + ", or from here with --ssh USER@HOST"
 	}
 

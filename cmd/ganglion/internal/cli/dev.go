@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/webui"
 )
 
@@ -41,7 +41,7 @@ every copy and agent and removes every file.`,
 }
 
 func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
-	m, err := demo.NewMesh(api.DevMesh, n)
+	m, err := demo.NewMesh(admit.DevMesh, n)
 	if err != nil {
 		return fmt.Errorf("dev: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -257,7 +258,7 @@ func meshCommand(c *cli) *cobra.Command {
 			fmt.Fprintln(c.out, "Addresses of copies are in "+m.CopyRange+" (copy_range).")
 		}
 		if m.Link != "" {
-			fmt.Fprintln(c.out, "The "+api.LinkNote(m.Link))
+			fmt.Fprintln(c.out, "The "+admit.LinkNote(m.Link))
 		}
 		if m.ImageRoot == "off" {
 			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -86,11 +87,11 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 		if set.ImageRoot != "" {
 			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
 		}
-		if set.SelfCordon != "" || set.Network() != (state.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
+		if set.SelfCordon != "" || admit.NetworkSettingsOf(set.MeshSettings) != (state.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
 			fmt.Fprintln(c.out, args[0])
 		}
 		if set.Link == state.LinkVXLAN {
-			printWarnings(c, api.LinkNote(set.Link))
+			printWarnings(c, admit.LinkNote(set.Link))
 		}
 		return nil
 	}
@@ -137,7 +138,7 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 			"image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
 
-	if err = cmp.Or(err, req.Network().Check(), state.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
+	if err = cmp.Or(err, admit.NetworkSettingsOf(req).Check(), state.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -37,7 +38,7 @@ func natsCommand(c *cli) *cobra.Command {
 
 		seen := map[string]bool{}
 		for i, u := range n.URLs {
-			n.URLs[i] = api.PublicURL(u) // strip the passwords that agents of the first release include in URLs
+			n.URLs[i] = passwords.PublicURL(u) // strip the passwords that agents of the first release include in URLs
 		}
 		n.URLs = slices.DeleteFunc(n.URLs, func(u string) bool {
 			again := seen[u]

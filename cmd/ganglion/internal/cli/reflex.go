@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -139,7 +140,7 @@ func showReflex(c *cli, r api.LocalReflex) {
 	if d.LocalRepair {
 		consent = "local_repair"
 	}
-	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, api.RuleName(r.Name, r.App)))
+	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, admit.RuleName(r.Name, r.App)))
 	for _, line := range [][2]string{
 		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
 		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)},
@@ -276,7 +277,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 			if err != nil {
 				return err
 			}
-			name, app = api.SplitRule(name)
+			name, app = admit.SplitRule(name)
 			if err := checkName("reflex history", name); err != nil {
 				return err
 			}

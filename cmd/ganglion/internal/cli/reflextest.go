@@ -126,7 +126,7 @@ func (r *reflexTestCmd) compileRules(ctx context.Context, pathOrName string) (ou
 		longest = max(longest, x.Declared.For.Std())
 		rule, err := judge.Rule(x.Declared, x.App)
 		if err != nil {
-			return nil, usagef("reflex %s: %w", api.RuleName(x.Name, x.App), err)
+			return nil, usagef("reflex %s: %w", admit.RuleName(x.Name, x.App), err)
 		}
 		out = append(out, rule)
 	}
@@ -143,7 +143,7 @@ func (r *reflexTestCmd) fetchReflexesNamed(ctx context.Context, name string) (ou
 		return nil, fmt.Errorf("reflex test %s: there is no such file, and the mesh cannot be asked: %w", name, err)
 	}
 	for _, x := range list {
-		if x.Name == name || api.RuleName(x.Name, x.App) == name {
+		if x.Name == name || admit.RuleName(x.Name, x.App) == name {
 			out = append(out, x)
 		}
 	}

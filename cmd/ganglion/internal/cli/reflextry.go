@@ -36,7 +36,7 @@ a sense runs once, on the hosts that would allow it to the applied reflex.`,
 		if err != nil {
 			return err
 		}
-		req := api.TrialOf(d.Intents)
+		req := admit.TrialOf(d.Intents)
 		if len(req.Rules) == 0 {
 			return usagef("reflex try %s: it declares no reflex", path)
 		}
@@ -61,7 +61,7 @@ a sense runs once, on the hosts that would allow it to the applied reflex.`,
 
 // printTrial prints what one rule would do on each host.
 func printTrial(c *cli, rule api.TrialRule, trial api.Trial) {
-	name := api.RuleName(rule.Reflex.Name, rule.App)
+	name := admit.RuleName(rule.Reflex.Name, rule.App)
 	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, name))
 	hosts := 0
 	for _, host := range trial.Hosts {

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
 // finalError is an error that does not pass with time, so await returns it at once.
@@ -79,7 +80,7 @@ func (h *localHost) awaitHosts(ctx context.Context, n int) error {
 			if err != nil {
 				return err
 			}
-			if alive := api.Alive(hosts); alive != n {
+			if alive := statustext.CountAlive(hosts); alive != n {
 				return fmt.Errorf("%d of %d are alive", alive, n)
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/sshroot"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -47,7 +48,7 @@ func (a *adder) findMesh(ctx context.Context, machines []plan.Machine) (err erro
 		}
 	}
 	switch {
-	case api.NeedsRoot(err):
+	case wire.NeedsRoot(err):
 		return errors.New("this login reaches no host as root; name a host of the mesh too, as in ganglion add root@OLD-HOST root@NEW-HOST")
 	case err != nil:
 		return fmt.Errorf("ask the mesh: %w; or name one of its hosts too, or begin another mesh with --mesh NAME", err)

@@ -1,4 +1,4 @@
-package api
+package passwords
 
 import "net/url"
 
