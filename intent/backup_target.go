@@ -195,7 +195,7 @@ func (f field) checkResticVariable(name string) bool {
 		"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AZURE_FORCE_CLI_CREDENTIAL", "GOOGLE_EXTERNAL_ACCOUNT_ALLOW_EXECUTABLES",
 	}, name)
 
-	if len(name) > MaxEnvName || !envForm().MatchString(name) || !known || runsCode {
+	if len(name) > maxEnvName || !envForm().MatchString(name) || !known || runsCode {
 		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates",
 			syntax.Quote(name))
 		return false

@@ -8,12 +8,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// The schemes of an http check. With SchemeHTTPS the certificate is not verified.
-const (
-	SchemeHTTP  = "http"
-	SchemeHTTPS = "https"
-)
-
 // The limits of an http check.
 const (
 	maxHeaders  = 32

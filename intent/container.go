@@ -13,17 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// The values of Run.Seccomp.
-const (
-	SeccompDefault    = "default"    // Docker's default profile
-	SeccompUnconfined = "unconfined" // no filter
-)
-
 // Limits of the settings of a container.
 const (
-	MaxTmpfs   = 32
-	MaxSysctls = 64
-
 	maxHostname = 64 // Linux's limit for the length of a hostname
 	minTmpfs    = 4 * KiB
 )
@@ -107,8 +98,8 @@ func (f field) checkMemoryFSSize(size Bytes) {
 }
 
 func (a App) checkTmpfs(f field) {
-	if len(a.Run.Tmpfs) > MaxTmpfs {
-		f.fail("%d directories; at most %d are allowed", len(a.Run.Tmpfs), MaxTmpfs)
+	if len(a.Run.Tmpfs) > maxTmpfs {
+		f.fail("%d directories; at most %d are allowed", len(a.Run.Tmpfs), maxTmpfs)
 		return
 	}
 
@@ -141,8 +132,8 @@ func (a App) checkTmpfs(f field) {
 
 // checkSysctls allows only sysctls whose effect stays within the copy's namespaces, as Docker does.
 func (r Run) checkSysctls(f field) {
-	if len(r.Sysctls) > MaxSysctls {
-		f.fail("%d sysctls; at most %d are allowed", len(r.Sysctls), MaxSysctls)
+	if len(r.Sysctls) > maxSysctls {
+		f.fail("%d sysctls; at most %d are allowed", len(r.Sysctls), maxSysctls)
 		return
 	}
 
@@ -150,7 +141,7 @@ func (r Run) checkSysctls(f field) {
 		at, network := f.key(name), strings.HasPrefix(name, "net.")
 		at.checkText(r.Sysctls[name], syntax.MaxText)
 		switch {
-		case len(name) > MaxEnvName || !sysctlForm().MatchString(name):
+		case len(name) > maxEnvName || !sysctlForm().MatchString(name):
 			at.fail("%s is not the name of a sysctl, such as net.core.somaxconn", syntax.Quote(name))
 		case network && r.HostNetwork():
 			at.fail("%s would change the host's network; add network = %q, or set it on the hosts", name, NetworkOwn)

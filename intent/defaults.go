@@ -2,15 +2,6 @@ package intent
 
 import "slices"
 
-// The kinds of app.
-const (
-	KindReplicated = "replicated"
-	KindPerHost    = "per_host"
-	KindSingleton  = "singleton"
-	KindSchedule   = "schedule"
-	KindOnce       = "once"
-)
-
 // Kind returns how the app's copies are counted: replicated, per_host, singleton,
 // schedule or once.
 func (a App) Kind() string {

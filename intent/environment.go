@@ -30,7 +30,7 @@ func (f field) checkEnvName(name string, r Run) bool {
 		formed = name != "" && utf8.ValidString(name) && !strings.ContainsFunc(name, func(c rune) bool { return c == '=' || !unicode.IsPrint(c) })
 	}
 	switch {
-	case len(name) > MaxEnvName || !formed:
+	case len(name) > maxEnvName || !formed:
 		f.fail("%s is not the name of an environment variable", syntax.Quote(name))
 		return false
 	case strings.HasPrefix(name, "GANGLION_") || r.Image == "" && isSetByAgent(name):

@@ -29,12 +29,6 @@ type File struct {
 	OnChange string `json:"on_change,omitempty"` // how a copy gets a changed file, with the same values as for a secret; default OnChangeRestart
 }
 
-// MaxFiles is how many files and directories an app may declare.
-const MaxFiles = 64
-
-// MaxContent is the size limit of File.Content, in bytes.
-const MaxContent = 128 << 10
-
 // Permissions returns Mode as a number. ok is false if Mode is empty or invalid.
 func (file File) Permissions() (mode uint32, ok bool) {
 	n, err := strconv.ParseUint(file.Mode, 8, 32)
@@ -136,8 +130,8 @@ func (a App) checkFiles(f field) {
 		}
 	}
 
-	if len(a.Files) > MaxFiles {
-		f.at("files").fail("%d files; at most %d are allowed, and one source may be a whole directory", len(a.Files), MaxFiles)
+	if len(a.Files) > maxFiles {
+		f.at("files").fail("%d files; at most %d are allowed, and one source may be a whole directory", len(a.Files), maxFiles)
 		return
 	}
 	relative := false
@@ -191,10 +185,10 @@ func (file File) check(f field, a App) {
 	switch content := f.at("content"); {
 	case file.Source != "" && file.Content != "":
 		content.fail("source and content exclude each other; keep one")
-	case len(file.Content) > MaxContent:
-		content.fail("%d bytes; at most %d are allowed; put the text into a file, and name that as source", len(file.Content), MaxContent)
+	case len(file.Content) > maxContent:
+		content.fail("%d bytes; at most %d are allowed; put the text into a file, and name that as source", len(file.Content), maxContent)
 	default:
-		content.checkTemplateUpTo(file.Content, MaxContent, a.Ports)
+		content.checkTemplateUpTo(file.Content, maxContent, a.Ports)
 	}
 
 	file.checkModeAndOwner(f)

@@ -18,8 +18,8 @@ func TestFilesAreValidated(t *testing.T) {
 	}{
 		{"/etc/a.conf", File{}, ""},
 		{"conf.d/a b.conf", File{Content: "${files.dir} ${secret.pw.value}\n", Mode: "640", Owner: "9:9", OnChange: OnChangeSignal}, ""},
-		{"/srv/www/extra.html", File{Content: strings.Repeat("x", MaxContent)}, ""},
-		{"/a", File{Content: strings.Repeat("x", MaxContent+1)}, "name that as source"},
+		{"/srv/www/extra.html", File{Content: strings.Repeat("x", maxContent)}, ""},
+		{"/a", File{Content: strings.Repeat("x", maxContent+1)}, "name that as source"},
 		{"/a", File{Source: "a", Content: "a"}, "keep one"},
 		{"/a", File{Source: "sha256:12"}, "64 hex digits"},
 		{"/a", File{Source: "https://example.com/a"}, "download it"},

@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// NetworkOfApp is the prefix of a Run.Network that joins the network namespace of another app: "app:vpn".
-const NetworkOfApp = "app:"
-
 // NetworkApp returns the app whose network namespace the copies share, or "".
 func (r Run) NetworkApp() string {
 	if app, ok := strings.CutPrefix(r.Network, NetworkOfApp); ok {

@@ -8,9 +8,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// AllHosts is the name of the Host declaration that applies to every host.
-const AllHosts = "*"
-
 // Host declares agent.hcl settings centrally, for the hosts that have allow_host_blocks. The order of precedence is: the
 // agent.hcl file on the host, then the declaration that names the host, then the declaration for all hosts. Lists and maps
 // of the two declarations are combined.

@@ -10,17 +10,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// The values of Run.PID.
-const (
-	PIDOwn  = "own"  // the copy is process 1 of a PID namespace, and sees no other processes
-	PIDHost = "host" // the copy shares the host's PID namespace
-)
-
-// Limits of an app that runs an image.
-const (
-	MaxDevices = 32
-)
-
 // unresolvedImage reports whether "ganglion apply" still has to build the image, or to look up its digest and layers. The
 // mesh never receives such an app.
 func (r Run) unresolvedImage() bool {
@@ -96,8 +85,8 @@ func (r Run) checkImageSource(f field) {
 func (r Run) checkPrivileges(f field) {
 	f.at("capabilities").checkCapabilities(r.Capabilities)
 	r.checkRestrictions(f)
-	if len(r.Devices) > MaxDevices {
-		f.at("devices").fail("%d devices; at most %d are allowed", len(r.Devices), MaxDevices)
+	if len(r.Devices) > maxDevices {
+		f.at("devices").fail("%d devices; at most %d are allowed", len(r.Devices), maxDevices)
 		return
 	}
 	for i, device := range r.Devices {

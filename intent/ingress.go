@@ -11,12 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// IngressName names the ingress of a mesh in changes, events and commands. A mesh has only one.
-const IngressName = "default"
-
-// DefaultAuthority is the URL of the default ACME CA, Let's Encrypt.
-const DefaultAuthority = "https://acme-v02.api.letsencrypt.org/directory"
-
 // maxIngressList limits the length of the lists of trusted proxies, zones and allowed clients.
 const maxIngressList = 128
 
@@ -168,8 +162,8 @@ func (h DNSHook) check(f field) {
 	if h.Wait < 0 || h.Wait > Hour {
 		f.at("wait").fail("%v is out of bounds; want at most 1h", h.Wait)
 	}
-	if len(h.Secrets) > MaxRules {
-		f.at("secrets").fail("%d secrets; at most %d are allowed", len(h.Secrets), MaxRules)
+	if len(h.Secrets) > maxRules {
+		f.at("secrets").fail("%d secrets; at most %d are allowed", len(h.Secrets), maxRules)
 		return
 	}
 	for _, name := range sortedKeys(h.Secrets) {

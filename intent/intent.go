@@ -110,13 +110,6 @@ type Run struct {
 	Pull string `json:"pull,omitempty" hcl:",image"`
 }
 
-// The values of Run.Pull.
-const (
-	PullAlways  = "always"  // ask the registry at each apply
-	PullMissing = "missing" // ask the registry only if the mesh has no image of that name
-	PullNever   = "never"   // the mesh must have an image of that name
-)
-
 // Resources are the CPU and memory reservations and limits of a copy. Zero means not set.
 type Resources struct {
 	CPU    float64 `json:"cpu,omitempty"`    // cores reserved for each copy, which are also its limit by default; at most 4096
@@ -188,31 +181,8 @@ type Restart struct {
 	On string `json:"on,omitempty"`
 }
 
-// The values of Restart.On.
-const (
-	RestartOnExit    = "exit"    // a copy that ends is restarted
-	RestartOnFailure = "failure" // a copy that exits with 0 is done
-)
-
 // RunsOnce reports whether the app is no job, but its copies are never restarted.
 func (a App) RunsOnce() bool { return a.Restart.Never && !a.Once && a.Schedule == "" }
-
-// The values of Update.Strategy and Update.OnFailure.
-const (
-	StrategyRolling   = "rolling"
-	StrategyBlueGreen = "blue-green"
-
-	OnFailureRollback = "rollback"
-	OnFailureHold     = "hold"
-	OnFailureForward  = "forward"
-)
-
-// The values of Update.Order. By default, the new copy starts before the old one stops only if the app writes no
-// data.
-const (
-	OrderStartFirst = "start-first" // new copies start before the old ones stop; with volumes, only if all are shared
-	OrderStopFirst  = "stop-first"  // the old copy stops before its replacement starts
-)
 
 // Update says how a new version replaces an old one.
 type Update struct {
@@ -232,12 +202,6 @@ type Update struct {
 	MinReady int `json:"min_ready,omitempty"`
 }
 
-// The disconnect policies.
-const (
-	DisconnectReplace = "replace"
-	DisconnectKeep    = "keep"
-)
-
 // Disconnect is the policy for the copies of a lost host.
 type Disconnect struct {
 	Policy string   `json:"policy,omitempty"`               // the copies of a lost host run elsewhere (DisconnectReplace, the default) or wait (DisconnectKeep, the default for peers without a volume)
@@ -251,12 +215,6 @@ type Stop struct {
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
 	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // wait between a copy's removal from the service address and the signal, at least 1ms; default 1s with ports, else none
 }
-
-// The values of Reflex.Mode: an automation rule either runs its actions, or only reports them.
-const (
-	ModeEnforce = "enforce"
-	ModeObserve = "observe"
-)
 
 // Reflex is an automation rule that each host evaluates locally: when a condition holds, the host runs actions.
 type Reflex struct {

@@ -16,15 +16,38 @@ const (
 	MaxArgv       = 256       // arguments of a command, including the program
 	MaxWord       = 32 << 10  // bytes of one command-line argument or one environment value
 	MaxEnv        = 1024      // environment variables
-	MaxEnvName    = 128       // bytes of a variable's name
-	MaxPorts      = 32        // ports of an app
-	MaxAfter      = 32        // apps that an app starts after
-	MaxChecks     = 16        // checks of an app
-	MaxReflexes   = 32        // automation rules (App.Reflexes) of one app
-	MaxActions    = 16        // actions of a reflex, and arguments of an action
-	MaxRules      = 32        // entries of place.require and of place.prefer
+	MaxPorts      = 32        // ports of an app on the network of its host
+	MaxRoutes     = 256       // routes of an app
+	MaxVolumes    = 16        // volumes of an app
+	MaxMirrors    = 3         // hosts that keep a mirror of one copy's data
 	MaxExpression = 2 << 10   // bytes of an expression
+	MaxPins       = 100       // entries of Output.Pins and Output.Sources together
+	MaxReasons    = 3         // measured values listed to explain one app; also the entries of Output.Missing
 	MaxSpan       = 30 * 24 * Hour
+
+	maxEnvName    = 128       // bytes of a variable's name
+	maxAfter      = 32        // apps that an app starts after
+	maxChecks     = 16        // checks of an app
+	maxReflexes   = 32        // rules of one app
+	maxActions    = 16        // actions of a reflex, and arguments of an action
+	maxRules      = 32        // entries of place.require and of place.prefer
+	maxPlaceHosts = 256       // entries of place.hosts
+	maxOwnPorts   = 128       // ports of an app with NetworkOwn
+	maxPortCount  = 1 << 15   // port numbers in all ranges of one app
+	maxPeers      = 100       // copies of an app with Port.Peers, each of which uses up a service address
+	maxNetworks   = 32        // networks of an app
+	maxAliases    = 64        // aliases of an app in one network
+	maxExtraHosts = 256       // entries of Run.ExtraHosts
+	maxDNS        = 8         // name servers of an app
+	maxFiles      = 64        // files and directories that an app declares
+	maxContent    = 128 << 10 // bytes of File.Content
+	maxSecrets    = 128       // secrets of an app
+	maxMounts     = 32        // paths of the host that an app mounts
+	maxTmpfs      = 32        // tmpfs mounts of an app
+	maxSysctls    = 64        // sysctls of an app
+	maxDevices    = 32        // devices of an app
+	maxGroups     = 64        // entries of Run.Groups
+	maxReads      = 2000      // entries of Output.Reads
 )
 
 var (

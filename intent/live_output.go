@@ -7,13 +7,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// The limits of an Output.
-const (
-	MaxReads   = 2000 // entries of Reads
-	MaxPins    = 100  // entries of Output.Pins and Output.Sources together
-	MaxReasons = 3    // measured values listed to explain one app; also the entries of Output.Missing
-)
-
 // Output is the JSON that a program written with [Live] prints. It holds the program's declarations, and lists the parts of
 // the mesh state that they depend on. The output of Main is a valid Output too.
 type Output struct {
@@ -82,8 +75,8 @@ func (o Output) validate() error { return asError(o.validateMetadata()) }
 func (o Output) validateMetadata() []Problem {
 	var collector problemCollector
 	f := collector.rootFieldPath()
-	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins)+len(o.Sources) > MaxPins {
-		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins)+len(o.Sources), MaxReads, MaxPins)
+	if len(o.Reads)+len(o.Missing) > maxReads || len(o.Pins)+len(o.Sources) > MaxPins {
+		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins)+len(o.Sources), maxReads, MaxPins)
 		return collector.problems
 	}
 

@@ -74,8 +74,6 @@ func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8
 
 // The bounds of mirrors and backups.
 const (
-	MaxMirrors = 3 // hosts that keep a mirror of one copy's data
-
 	defaultBackupSchedule = "@hourly"
 	defaultVerifySchedule = "@weekly"
 	maxKeep               = 10_000

@@ -22,9 +22,6 @@ type Mount struct {
 	SameOnAllHosts bool `json:"same_on_all_hosts,omitempty"`
 }
 
-// MaxMounts is how many paths of the host an app may mount.
-const MaxMounts = 32
-
 // mountsForVersionHash returns the mounts without the fields that only placement reads.
 func mountsForVersionHash(mounts map[string]Mount) map[string]Mount {
 	out := maps.Clone(mounts)
@@ -57,8 +54,8 @@ func normalizeMounts(mounts map[string]Mount) map[string]Mount {
 
 // checkMounts validates the app's bind mounts. The app's defaults must already be filled in.
 func (a App) checkMounts(f field) {
-	if len(a.Mounts) > MaxMounts {
-		f.fail("%d mounts; at most %d are allowed; mount a directory above several of them", len(a.Mounts), MaxMounts)
+	if len(a.Mounts) > maxMounts {
+		f.fail("%d mounts; at most %d are allowed; mount a directory above several of them", len(a.Mounts), maxMounts)
 		return
 	}
 

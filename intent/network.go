@@ -12,13 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// The values of Run.Network.
-const (
-	NetworkHost = "host" // the copy uses the network of its host
-	NetworkOwn  = "own"  // the copy has a network namespace and an address of its own
-	NetworkNone = "none" // the copy has a network namespace with loopback alone
-)
-
 // Network joins an app to a named network, as in Docker Compose. Apps with NetworkOwn that share a network can connect to
 // each other and resolve each other's names. The key in App.Networks is the network's name. By default, the name is private
 // to the apps that are applied together.
@@ -30,18 +23,6 @@ type Network struct {
 	// External makes the network's name mesh-wide, so that apps that are applied separately can join it too.
 	External bool `json:"external,omitempty"`
 }
-
-// DefaultNetwork is the network of an app that names none.
-const DefaultNetwork = "default"
-
-// HostGateway is a value in Run.ExtraHosts that resolves to the address at which a copy reaches its host.
-const HostGateway = "host-gateway"
-
-// Limits of the ports of an app with NetworkOwn.
-const (
-	MaxOwnPorts  = 128     // ports of an app with NetworkOwn; voters of older releases enforce MaxPorts instead
-	MaxPortCount = 1 << 15 // port numbers in all ranges of one app
-)
 
 // OwnNetwork reports whether each copy has an address of its own.
 func (r Run) OwnNetwork() bool { return r.Network == NetworkOwn }
@@ -145,8 +126,8 @@ func (a App) checkPortsAgainstNetwork(f field) {
 			at.fail("a copy on the host's network listens on the host's ports itself; add network = %q to run, or remove publish", NetworkOwn)
 		default:
 			checkPublish(at, p)
-			checkPortRange(f.key(name).at("count"), p, MaxPortCount-inRanges)
-			inRanges += min(max(p.Count, 0), MaxPortCount)
+			checkPortRange(f.key(name).at("count"), p, maxPortCount-inRanges)
+			inRanges += min(max(p.Count, 0), maxPortCount)
 			for _, other := range names[:i] {
 				if p.PublishedWith(a.Ports[other]) {
 					at.fail("port %s is published at %s already", syntax.Quote(other), a.Ports[other].PublishedText())
@@ -163,7 +144,7 @@ func checkPortRange(f field, p Port, remaining int) {
 	case p.Count < 0:
 		f.fail("%d is not a number of ports", p.Count)
 	case p.Count > remaining:
-		f.fail("the ranges of an app may have %d ports in all; publish fewer, or use network = %q", MaxPortCount, NetworkHost)
+		f.fail("the ranges of an app may have %d ports in all; publish fewer, or use network = %q", maxPortCount, NetworkHost)
 	case p.Static == 0:
 		f.fail("a range needs static, the first number that the copy listens on")
 	case first+p.Count-1 > math.MaxUint16:

@@ -11,11 +11,6 @@ import (
 
 // Limits of the networks and names of an app.
 const (
-	MaxNetworks   = 32
-	MaxAliases    = 64 // aliases of an app in one network
-	MaxExtraHosts = 256
-	MaxDNS        = 8
-
 	maxNetworkName = 253 // the length limit of a DNS name
 )
 
@@ -59,16 +54,16 @@ func (a App) checkDNSSettings(f field) {
 }
 
 func (a App) checkNetworks(f field) {
-	if len(a.Networks) > MaxNetworks {
-		f.fail("%d networks; at most %d are allowed", len(a.Networks), MaxNetworks)
+	if len(a.Networks) > maxNetworks {
+		f.fail("%d networks; at most %d are allowed", len(a.Networks), maxNetworks)
 		return
 	}
 	for _, name := range sortedKeys(a.Networks) {
 		at, aliases := f.key(name), a.Networks[name].Aliases
 		at.checkNetworkName(name)
 		at.requireOwnNetwork(a.Run, "a network block")
-		if len(aliases) > MaxAliases {
-			at.at("aliases").fail("%d aliases; at most %d are allowed", len(aliases), MaxAliases)
+		if len(aliases) > maxAliases {
+			at.at("aliases").fail("%d aliases; at most %d are allowed", len(aliases), maxAliases)
 			continue
 		}
 		for i, alias := range aliases {
@@ -79,8 +74,8 @@ func (a App) checkNetworks(f field) {
 
 func (r Run) checkExtraHosts(f field) {
 	switch n := len(r.ExtraHosts); {
-	case n > MaxExtraHosts:
-		f.fail("%d names; at most %d are allowed", n, MaxExtraHosts)
+	case n > maxExtraHosts:
+		f.fail("%d names; at most %d are allowed", n, maxExtraHosts)
 		return
 	case n > 0 && r.Image == "":
 		f.fail("run.extra_hosts is for an app with run.image; this program reads the host's /etc/hosts")
@@ -94,8 +89,8 @@ func (r Run) checkExtraHosts(f field) {
 }
 
 func (r Run) checkDNS(f field) {
-	if len(r.DNS) > MaxDNS {
-		f.fail("%d servers; at most %d are allowed", len(r.DNS), MaxDNS)
+	if len(r.DNS) > maxDNS {
+		f.fail("%d servers; at most %d are allowed", len(r.DNS), maxDNS)
 		return
 	}
 	if len(r.DNS) > 0 {

@@ -36,12 +36,6 @@ type Notify struct {
 	OnlySet bool `json:"only_set,omitempty"`
 }
 
-// The values of Notify.Level.
-const (
-	NotifyCritical = "critical"
-	NotifyWarning  = "warning"
-)
-
 // NotifyFormat is the form in which a webhook takes a message.
 type NotifyFormat string
 

@@ -8,9 +8,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// MaxPeers limits the copies of an app with Port.Peers, because each such copy uses up a service address.
-const MaxPeers = 100
-
 // CopyRef refers to one copy of an app. A copy has an address of its own only for ports that set Port.Peers.
 type CopyRef struct{ app, copy string }
 
@@ -103,8 +100,8 @@ func (a App) checkPeerAndForwardPorts(f field) {
 		case !p.Peers:
 		case a.Kind() != KindReplicated:
 			peers.fail("the copies of an app with %s have no fixed numbers; use count", a.Kind())
-		case a.Copies() > MaxPeers:
-			peers.fail("%d copies; at most %d can have an address each", a.Copies(), MaxPeers)
+		case a.Copies() > maxPeers:
+			peers.fail("%d copies; at most %d can have an address each", a.Copies(), maxPeers)
 		case name == syntax.PartHost || name == syntax.PartPort:
 			peers.fail("a reference to a copy cannot name a port %s; choose another name", syntax.Quote(name))
 		case a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst:

@@ -6,9 +6,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// MaxPlaceHosts is how many hosts Place.Hosts may name.
-const MaxPlaceHosts = 256
-
 // checkHostAndAppNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
 func (p Place) checkHostAndAppNames(f field, app string) {
 	names := func(f field, list []string, maxCount int) {
@@ -31,10 +28,10 @@ func (p Place) checkHostAndAppNames(f field, app string) {
 			f.at("hosts").fail("host is set too; write only one of the two")
 		}
 	}
-	names(f.at("hosts"), p.Hosts, MaxPlaceHosts)
-	names(f.at("holders"), p.Holders, MaxPlaceHosts)
-	names(f.at("avoid"), p.Avoid, MaxRules)
-	names(f.at("with"), p.With, MaxRules)
+	names(f.at("hosts"), p.Hosts, maxPlaceHosts)
+	names(f.at("holders"), p.Holders, maxPlaceHosts)
+	names(f.at("avoid"), p.Avoid, maxRules)
+	names(f.at("with"), p.With, maxRules)
 
 	if i := slices.Index(p.With, app); i >= 0 {
 		f.at("with").item(i).fail("an app cannot name itself; name the other apps of its group")

@@ -23,13 +23,6 @@ type Port struct {
 	Of       string   `json:"of,omitempty"`                     // Of names another port of the app, to which this port forwards. Only the copies that pass a check get the connections, so a check must name this port in selects.
 }
 
-// The protocols of a port.
-const (
-	ProtocolTCP  = "tcp"
-	ProtocolUDP  = "udp"
-	ProtocolBoth = "tcp+udp"
-)
-
 // TCP reports whether the port takes TCP connections.
 func (p Port) TCP() bool { return p.Protocol != ProtocolUDP }
 
@@ -108,7 +101,7 @@ func unpublishConflicts(ports map[string]Port) {
 // maxPorts returns how many ports an app may declare.
 func (r Run) maxPorts() int {
 	if r.OwnNetwork() {
-		return MaxOwnPorts
+		return maxOwnPorts
 	}
 	return MaxPorts
 }

@@ -181,8 +181,8 @@ func (d *dependencyChecker) findCycle(chain []string) []string {
 
 func (a App) checkStartDependencies(f field) {
 	after, timeout := f.at("after"), f.at("after_timeout")
-	if len(a.After) > MaxAfter {
-		after.fail("%d apps; at most %d are allowed", len(a.After), MaxAfter)
+	if len(a.After) > maxAfter {
+		after.fail("%d apps; at most %d are allowed", len(a.After), maxAfter)
 		return
 	}
 	for i, name := range a.After {

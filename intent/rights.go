@@ -7,18 +7,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// AllCapabilities is the entry of Run.DropCapabilities that drops every capability.
-const AllCapabilities = "ALL"
-
-// MaxGroups is how many entries Run.Groups may have.
-const MaxGroups = 64
-
 // checkRestrictions validates the dropped capabilities, the groups and the ulimits of an image.
 func (r Run) checkRestrictions(f field) {
 	f.at("drop_capabilities").checkCapabilities(r.DropCapabilities, AllCapabilities)
 
-	if len(r.Groups) > MaxGroups {
-		f.at("groups").fail("%d groups; at most %d are allowed", len(r.Groups), MaxGroups)
+	if len(r.Groups) > maxGroups {
+		f.at("groups").fail("%d groups; at most %d are allowed", len(r.Groups), maxGroups)
 		return
 	}
 	for i, group := range r.Groups {

@@ -13,16 +13,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// MaxRoutes limits the routes of an app.
-const MaxRoutes = 256
-
-// The values of Route.TLS, besides the name of a secret.
-const (
-	TLSAuto = "auto" // a certificate from an ACME CA
-	TLSMesh = "mesh" // a certificate from the mesh's own CA
-	TLSOff  = "off"  // plain HTTP
-)
-
 // Route sends the HTTP requests for a DNS name and a path to the ready copies of an app. It is not part of the app's version.
 type Route struct {
 	Name string `json:"name" hcl:",label"` // a DNS name such as app.example.com, or *.example.com, where * matches one label

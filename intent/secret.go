@@ -19,17 +19,6 @@ type Secret struct {
 	Certificate string `json:"certificate,omitempty"`
 }
 
-// The values of OnChange. For a new value of a secret, a running copy is restarted, or its file is replaced with or
-// without a SIGHUP.
-const (
-	OnChangeRestart = "restart"
-	OnChangeSignal  = "signal"
-	OnChangeNone    = "none"
-)
-
-// MaxSecrets is how many secrets an app may use.
-const MaxSecrets = 128
-
 // SecretPath returns the placeholder for the path of a secret's file.
 func SecretPath(name string) string { return "${" + syntax.SecretPlaceholder + name + "}" }
 
@@ -58,8 +47,8 @@ func secretsForVersionHash(secrets map[string]Secret, job bool) map[string]Secre
 
 func (a App) checkSecrets(f field) {
 	secrets := f.at("secrets")
-	if len(a.Secrets) > MaxSecrets {
-		secrets.fail("%d secrets; at most %d are allowed", len(a.Secrets), MaxSecrets)
+	if len(a.Secrets) > maxSecrets {
+		secrets.fail("%d secrets; at most %d are allowed", len(a.Secrets), maxSecrets)
 		return
 	}
 	if _, set := a.Run.Env[syntax.SecretsDirEnv]; set && len(a.Secrets) > 0 && a.Run.Image == "" {

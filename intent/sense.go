@@ -126,7 +126,7 @@ func (s Sense) checkCommand(f field) {
 	}
 }
 
-// Argv returns the command as the program gets it, with "${" for each LiteralOpen.
+// Argv returns the command as the program gets it, with "${" for each one that Literal has escaped.
 func (s Sense) Argv() []string { return mapSlice(s.Command, unescapeLiteral) }
 
 func (s Sense) withDefaults() Sense {

@@ -15,10 +15,10 @@ type Duration time.Duration
 
 // Units for plain literals: 5 * intent.Second.
 const (
-	Millisecond = Duration(time.Millisecond)
-	Second      = Duration(time.Second)
-	Minute      = Duration(time.Minute)
-	Hour        = Duration(time.Hour)
+	Millisecond Duration = Duration(time.Millisecond)
+	Second      Duration = Duration(time.Second)
+	Minute      Duration = Duration(time.Minute)
+	Hour        Duration = Duration(time.Hour)
 )
 
 // Std returns d as the standard library's type.

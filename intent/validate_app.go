@@ -32,8 +32,8 @@ func (a App) check(f field) {
 	a.Place.checkHostAndAppNames(f.at("place"), a.Name)
 
 	checks := f.at("checks")
-	if len(a.Checks) > MaxChecks {
-		checks.fail("%d checks; at most %d are allowed", len(a.Checks), MaxChecks)
+	if len(a.Checks) > maxChecks {
+		checks.fail("%d checks; at most %d are allowed", len(a.Checks), maxChecks)
 		return
 	}
 	for i, c := range a.Checks {
@@ -166,8 +166,8 @@ func pathStaysInsideDir(p string) bool {
 
 func (p Place) checkPlacementRules(f field) {
 	rules := func(f field, list []string) {
-		if len(list) > MaxRules {
-			f.fail("%d expressions; at most %d are allowed", len(list), MaxRules)
+		if len(list) > maxRules {
+			f.fail("%d expressions; at most %d are allowed", len(list), maxRules)
 			return
 		}
 		for i, e := range list {

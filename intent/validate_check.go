@@ -107,7 +107,7 @@ func (f field) checkText(s string, maxBytes int) {
 }
 
 // checkCommandWord validates a word of a command of a reflex or a sense. It may be a script of several lines, with
-// LiteralOpen for the shell's "${".
+// syntax.LiteralOpen for the shell's "${".
 func (f field) checkCommandWord(s string) {
 	f.checkText(strings.NewReplacer(syntax.LiteralOpen, "   ", "\n", " ", "\t", " ").Replace(s), syntax.MaxText)
 }

@@ -41,7 +41,7 @@ func (a App) checkGroupSettings(f field) {
 	if a.PerHost && a.Grouped() {
 		f.at("per_host").fail("an app that shares a volume or a network namespace, or has place.with, runs on one host; write count in place of per_host")
 	}
-	for i, name := range a.Place.Avoid[:min(len(a.Place.Avoid), MaxRules)] {
+	for i, name := range a.Place.Avoid[:min(len(a.Place.Avoid), maxRules)] {
 		if slices.Contains(a.Partners(), name) {
 			f.at("place.avoid").item(i).fail("app %s is in the group of this app, and runs on its host; remove it from avoid", name)
 		}

@@ -33,8 +33,8 @@ const (
 func ActionOps() []string { return sortedKeys(actionTargets) }
 
 func checkReflexes(f field, list []Reflex) {
-	if len(list) > MaxReflexes {
-		f.fail("%d reflexes; at most %d are allowed", len(list), MaxReflexes)
+	if len(list) > maxReflexes {
+		f.fail("%d reflexes; at most %d are allowed", len(list), maxReflexes)
 		return
 	}
 	seen := make(map[string]bool)
@@ -76,8 +76,8 @@ func (r Reflex) check(f field) {
 	switch n := len(r.Act); {
 	case n == 0:
 		act.fail("at least one action is required, as in [restart(\"web\")]")
-	case n > MaxActions:
-		act.fail("%d actions; at most %d are allowed", n, MaxActions)
+	case n > maxActions:
+		act.fail("%d actions; at most %d are allowed", n, maxActions)
 	case r.Act[0].WithPrevious:
 		act.item(0).at("with_previous").fail("the first action has none before it")
 	default:
@@ -103,8 +103,8 @@ func (a Action) check(f field) {
 	f.at("target").checkText(a.Target, syntax.MaxText)
 
 	args := f.at("args")
-	if len(a.Args) > MaxActions {
-		args.fail("%d arguments; at most %d are allowed", len(a.Args), MaxActions)
+	if len(a.Args) > maxActions {
+		args.fail("%d arguments; at most %d are allowed", len(a.Args), maxActions)
 		return
 	}
 	for _, k := range sortedKeys(a.Args) {

@@ -18,7 +18,7 @@ func (m *Mesh) Var(name, fallback string) string {
 	return fallback
 }
 
-// setVars parses the value of the environment variable VarsEnv into m.vars.
+// setVars parses the value of the environment variable syntax.VarsEnv into m.vars.
 func (m *Mesh) setVars(text string) error {
 	if text == "" {
 		return nil

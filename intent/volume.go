@@ -41,17 +41,6 @@ type Volume struct {
 	Mode  string `json:"mode,omitempty"` // octal permissions of a new volume's directory, or of its single file if File is set
 }
 
-// The values of Volume.OnLoss. When the host with a copy's data is lost, the copy waits for that host, or starts on
-// another one, either without data or from its mirror.
-const (
-	OnLossWait   = "wait"
-	OnLossEmpty  = "empty"
-	OnLossMirror = "mirror"
-)
-
-// MaxVolumes is how many volumes an app may have.
-const MaxVolumes = 16
-
 // BeginsEmpty reports whether a copy may start without its data on another host when the host that has the data is
 // lost. All of the app's own volumes must have OnLossEmpty.
 func (a App) BeginsEmpty() bool {
