@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
@@ -86,10 +87,8 @@ func (r *hostReportBuilder) report() peerapi.Report {
 	done, left := r.decommission.IsCleanupDone(index)
 	rep := peerapi.Report{
 		Host: r.self.Name, HostID: r.self.ID(), Boot: r.self.Life,
-		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
-		CPU: float64(runtime.NumCPU()), Memory: r.memory,
-		PortMin: r.cfg.PortRange[0], PortMax: r.cfg.PortRange[1],
-		CanUser: r.driver.canSwitchUser, Voter: r.cfg.Voter, Volumes: true, Emulates: r.driver.emulates, ImageArch: r.driver.imageArch,
+		HostFacts: state.HostFacts{SliceIndex: index, Labels: r.cfg.Labels, CPU: float64(runtime.NumCPU()), Memory: r.memory, PortMin: r.cfg.PortRange[0], PortMax: r.cfg.PortRange[1], CanUser: r.driver.canSwitchUser, Emulates: r.driver.emulates, ImageArch: r.driver.imageArch},
+		Cleared:   done, Left: left, Addr: r.self.IP(), Voter: r.cfg.Voter, Volumes: true,
 	}
 	if gossip.RefreshInterval(r.pool.Size()) > gossip.SampleInterval {
 		rep.Vitals = mesh.VitalsOf(r.pool, r.self.Name)
@@ -100,7 +99,7 @@ func (r *hostReportBuilder) report() peerapi.Report {
 	rep.StoredFresh = r.diskUsageMeter.RequireFresh(rep.Cordon.Cause == topology.CordonDiskFull) // before Stored is read
 	rep.Stored, rep.Removed = r.diskUsageMeter.UsageByApp(), r.driver.removed.Dir()
 	rep.Files = r.fileWatch.Report() // after the copies, so that the files of a stopped copy are listed
-	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
+	rep.Checkpoints, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free, rep.Inodes = inv.Lineages, inv.Kept, inv.Free, inv.Inodes
 	if index != 0 { // a nonzero index means that the agent has adopted the running copies
@@ -138,7 +137,7 @@ func (r *hostReportBuilder) report() peerapi.Report {
 		rep.Copies = append(rep.Copies, r.withDataSize(peerapi.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
 	}
 	for _, t := range r.data.IncomingTransfers() {
-		rep.Transfers = append(rep.Transfers, peerapi.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
+		rep.Transfers = append(rep.Transfers, peerapi.TransferReport(t))
 	}
 
 	now := time.Now()

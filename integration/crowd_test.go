@@ -228,14 +228,15 @@ func (h *lightHost) survey(seq uint64) peerapi.Report {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := peerapi.Report{
-		Host: h.id.Peer().Host, Seq: seq, Boot: "boot", SliceIndex: h.mark.Index, Addr: h.crowd.gossip.addr, Labels: map[string]string{"light": "yes"},
-		CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, CanUser: true, Voter: "never", Volumes: true, Kernel: "kernel",
-		Clock: time.Now().UnixMilli(), EveryMS: 2000, Vitals: api.Vitals{CPU: rand.Float64()}, Services: &peerapi.ServicesReport{Mode: api.ServicesKernel},
+		Host: h.id.Peer().Host, Seq: seq, Boot: "boot",
+		HostFacts: state.HostFacts{SliceIndex: h.mark.Index, Labels: map[string]string{"light": "yes"}, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, CanUser: true, Kernel: "kernel"},
+		Addr:      h.crowd.gossip.addr, Voter: "never", Volumes: true, Clock: time.Now().UnixMilli(), EveryMS: 2000, Vitals: api.Vitals{CPU: rand.Float64()}, Services: &peerapi.ServicesReport{Mode: api.ServicesKernel},
 	}
 	for id, c := range h.copies {
 		age := time.Since(c.since) + time.Millisecond
 		r.Copies = append(r.Copies, peerapi.NewCopyReport(id, state.CopyObs{
-			Version: c.Version, Generation: c.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: age, BestReady: age, Age: age, Pid: 1000, Since: c.since,
+			CopyFacts: state.CopyFacts{Version: c.Version, Generation: c.Generation, State: topology.CopyRunning, Ready: true, Pid: 1000},
+			ReadyFor:  age, BestReady: age, Age: age, Since: c.since,
 		}))
 		if len(c.Ports) > 0 {
 			r.Services.Ready = append(r.Services.Ready, names.Ready{Copy: c.Key(), Listening: names.Listening{Ports: c.Ports}})

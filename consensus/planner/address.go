@@ -39,7 +39,7 @@ func (p *floatingAddressPlanner) plan() {
 
 		h := chooseAddressHost(wanted[addr], l.Host)
 		p.draft.addresses = append(p.draft.addresses, state.LeaseGrant{
-			App: addr, Host: h.Name, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
+			App: addr, Host: h.Name, Boot: h.obs.Kernel, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
 		})
 		p.draft.granted[addr] = true
 		h.addresses++
@@ -78,7 +78,7 @@ func (p *floatingAddressPlanner) candidatesByAddress() map[string][]*hostPlan {
 }
 
 func (h *hostPlan) mayHoldAddress() bool {
-	return h.reporting && h.Drain == topology.DrainNone && h.obs.Boot != ""
+	return h.reporting && h.Drain == topology.DrainNone && h.obs.Kernel != ""
 }
 
 // chooseAddressHost picks the host for a floating address. It prefers a host that is not cordoned, then the host that last

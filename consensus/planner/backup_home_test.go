@@ -69,7 +69,7 @@ func TestAppWithADirectFileBackupIsNotPlacedOrBackedUpOnAWorker(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	w.Must(Command{PutToken: &PutToken{ID: "workers", Role: "agent", Hash: []byte("hash"), Terms: &TokenTerms{Worker: true}}})
 	w.Must(Command{EnrolHost: &EnrolHost{Name: "w1", ID: "id-w1", Token: "workers", Worker: true}})
-	w.obs.Hosts["w1"] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, Boot: "boot"}
+	w.obs.Hosts["w1"] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, Kernel: "boot"}}
 	declare := func(b *intent.Backup) AppStatus {
 		w.Put(NewApp("edge", 1, func(a *intent.App) {
 			a.Place.Host, a.Volumes = "w1", map[string]intent.Volume{"data": {Backup: b}}

@@ -21,8 +21,8 @@ func bigMesh(t testing.TB, hosts, apps, copies int) (*State, Observations) {
 		name := fmt.Sprintf("h%04d", i)
 		w.Enrol(name)
 		obs.Hosts[name] = HostObs{
-			Alive: true, Reported: true, Slice: UpToDate, CPU: 16, Memory: 64 << 30, PortMin: 20000, PortMax: 29999,
-			Labels: map[string]string{"zone": string(rune('a' + i%3)), "rack": fmt.Sprint(i % 40)},
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 16, Memory: 64 << 30, PortMin: 20000, PortMax: 29999, Labels: map[string]string{"zone": string(rune('a' + i%3)), "rack": fmt.Sprint(i % 40)}},
 		}
 	}
 	for i := range apps {
@@ -53,12 +53,12 @@ func well(s *State, obs Observations) {
 		o.Copies = map[CopyKey]CopyObs{}
 		for _, p := range s.PlacementsOn(name) {
 			if p.Stopped {
-				o.Copies[p.Key()] = CopyObs{Generation: p.Generation, State: CopyStopped}
+				o.Copies[p.Key()] = CopyObs{CopyFacts: CopyFacts{Generation: p.Generation, State: CopyStopped}}
 				continue
 			}
 			o.Copies[p.Key()] = CopyObs{
-				Version: p.Version, Generation: p.Generation, State: CopyRunning,
-				Ready: true, ReadyFor: time.Hour, Age: time.Hour,
+				CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyRunning, Ready: true},
+				ReadyFor:  time.Hour, Age: time.Hour,
 			}
 		}
 		obs.Hosts[name] = o
@@ -87,7 +87,7 @@ func BenchmarkRollSettingsSteady(b *testing.B) {
 	for i := range 1000 {
 		name := fmt.Sprintf("h%04d", i)
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Settings: &SettingsReport{}}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{Settings: &SettingsReport{}}}
 		w.Must(Command{GiveSettings: &SendSettingsToHost{Host: name}})
 		w.Must(Command{GiveSettings: &SendSettingsToHost{Host: name, Done: true}})
 	}

@@ -25,7 +25,7 @@ func TestDoubtAboutTheDataForbidsARollback(t *testing.T) {
 		"asked for":       {func(a *appPlan, c *copyPlan) { silent(a, c); a.Spec.Update.OnFailure = intent.OnFailureRollback }, false},
 		"by a borrower": {func(a *appPlan, c *copyPlan) {
 			other := &appPlan{AppEntry: &AppEntry{App: App{Spec: intent.App{Volumes: map[string]intent.Volume{"data": {From: "db"}}}}}}
-			other.copies = []*copyPlan{{app: other, host: c.host, obs: CopyObs{DataChanged: true}}}
+			other.copies = []*copyPlan{{app: other, host: c.host, obs: CopyObs{CopyFacts: CopyFacts{DataChanged: true}}}}
 			a.group = &appGroup{apps: []*appPlan{a, other}}
 		}, true},
 	} {

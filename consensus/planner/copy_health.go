@@ -26,7 +26,7 @@ func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" 
 
 // isConfirmedStopped reports whether the host has received the instruction to stop the copy, and reports no process for it.
 func (c *copyPlan) isConfirmedStopped() bool {
-	return c.host.reporting && c.host.obs.Slice >= c.Generation && (!c.reported || c.obs.IsStopped() || c.reportCurrent && c.obs.State == topology.CopyFailed)
+	return c.host.reporting && c.host.obs.SliceIndex >= c.Generation && (!c.reported || c.obs.IsStopped() || c.reportCurrent && c.obs.State == topology.CopyFailed)
 }
 
 // failedAtCurrentVersion reports whether a copy has failed at the current version.

@@ -16,7 +16,7 @@ func ward(t *testing.T, change ...func(*intent.App)) (*World, Observations) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2", "h3"} {
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999}}
 		if name == "h1" {
 			w.Put(NewApp("web", 1, append(change, Declaring(map[string]intent.Port{"http": {}}))...))
 			converge(w, obs)
@@ -174,7 +174,7 @@ func TestReplacedCopyKeepsRunningWhileItsHostReachesNoOtherHost(t *testing.T) {
 
 func TestCopyOfASilentHostHasNoPid(t *testing.T) {
 	w, obs := ward(t)
-	obs.Hosts["h1"].Copies[CopyKey{App: "web"}] = CopyObs{State: CopyRunning, Ready: true, Pid: 7}
+	obs.Hosts["h1"].Copies[CopyKey{App: "web"}] = CopyObs{CopyFacts: CopyFacts{State: CopyRunning, Ready: true, Pid: 7}}
 	lose(obs, 2*MissedReport, "h1")
 	if c := Status(w.State, obs)[0].Copies[0]; c.Pid != 0 || c.Ready {
 		t.Errorf("%+v", c)

@@ -19,7 +19,7 @@ func ten(t *testing.T) (*World, Observations) {
 	for i := range 10 {
 		name := fmt.Sprintf("h%d", i)
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999}}
 	}
 	w.Put(NewApp("web", 10))
 	converge(w, obs)
@@ -131,7 +131,7 @@ func TestMassFailureThresholdInSmallMeshes(t *testing.T) {
 		for i := range tc.hosts {
 			name := fmt.Sprintf("h%d", i)
 			w.Enrol(name)
-			obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, PortMin: 1, PortMax: 9}
+			obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, PortMin: 1, PortMax: 9}}
 		}
 		w.Put(NewApp("web", tc.hosts))
 		converge(w, obs)
@@ -159,7 +159,7 @@ func TestHostChangesMoveNoCopyNeedlessly(t *testing.T) {
 	w, obs := ten(t)
 	w.Enrol("h90", "h91")
 	for _, name := range []string{"h90", "h91"} {
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 64, Memory: 1 << 40, PortMin: 1, PortMax: 9}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 64, Memory: 1 << 40, PortMin: 1, PortMax: 9}}
 	}
 	if d := Decide(w.State, obs); len(d.Commands) != 0 {
 		t.Errorf("new hosts attract: %+v", d.Commands)
@@ -347,11 +347,11 @@ func TestInvalidReportDoesNotBlockOtherHosts(t *testing.T) {
 	w, obs := ten(t)
 	long := strings.Repeat("ж", 600)
 	for name, o := range obs.Hosts {
-		o.Boot = "boot-" + name
+		o.Kernel = "boot-" + name
 		obs.Hosts[name] = o
 	}
 	odd := obs.Hosts["h0"]
-	odd.Boot, odd.CPU, odd.Labels = long, 1e6, map[string]string{"zone": "a", "rack": long}
+	odd.Kernel, odd.CPU, odd.Labels = long, 1e6, map[string]string{"zone": "a", "rack": long}
 	obs.Hosts["h0"] = odd
 	w.Put(singleton("db", func(a *intent.App) { a.Place.Require = []string{"zone != ''"} }), NewApp("spread", 3, func(a *intent.App) { a.Place.Spread = "rack" }))
 	w.Must(Command{Rebalance: &SetRebalance{Rebalance: DefaultRebalance()}})
@@ -374,11 +374,11 @@ func TestFailingCopyIsRestartedLocallyBeforeItMoves(t *testing.T) {
 		obs   CopyObs
 		moves bool
 	}{
-		{"its check fails, and it is let be", CopyObs{State: CopyRunning, UnreadyFor: time.Second}, false},
-		{"it is restarted", CopyObs{State: CopyBackoff, UnreadyFor: time.Second, Restarts: 4}, false},
-		{"restarts do not help", CopyObs{State: CopyBackoff, UnreadyFor: time.Second, Restarts: 5}, true},
-		{"it cannot start", CopyObs{State: CopyFailed, UnreadyFor: time.Second}, true},
-		{"it has had its time", CopyObs{State: CopyRunning, UnreadyFor: 2 * time.Minute}, true},
+		{"its check fails, and it is let be", CopyObs{CopyFacts: CopyFacts{State: CopyRunning}, UnreadyFor: time.Second}, false},
+		{"it is restarted", CopyObs{CopyFacts: CopyFacts{State: CopyBackoff, Restarts: 4}, UnreadyFor: time.Second}, false},
+		{"restarts do not help", CopyObs{CopyFacts: CopyFacts{State: CopyBackoff, Restarts: 5}, UnreadyFor: time.Second}, true},
+		{"it cannot start", CopyObs{CopyFacts: CopyFacts{State: CopyFailed}, UnreadyFor: time.Second}, true},
+		{"it has had its time", CopyObs{CopyFacts: CopyFacts{State: CopyRunning}, UnreadyFor: 2 * time.Minute}, true},
 	} {
 		w, obs := ten(t)
 		p := w.State.PlacementsOf("web")[3]

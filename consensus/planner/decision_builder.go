@@ -139,10 +139,10 @@ func (d *decisionBuilder) leaseGrantFor(a *appPlan, next state.Placement) *state
 		return nil
 	}
 	l := &a.lease
-	g := &state.LeaseGrant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
+	g := &state.LeaseGrant{App: next.App, Host: next.Host, Boot: h.obs.Kernel, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
 	// The rest of this decision sees the new lease.
 	*l = lease{
-		Lease:  state.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers},
+		Lease:  state.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Kernel, Timers: g.Timers},
 		exists: true, live: true, left: g.Timers.Grace,
 	}
 	d.granted[next.App] = true

@@ -21,7 +21,7 @@ func newReleaseSim(t *testing.T) releaseSim {
 	w, obs := NewWorld(t), Observations{Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2", "h3", "h4", "h5"} {
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Boot: "b", PortMin: 20000, PortMax: 20100}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{Kernel: "b", PortMin: 20000, PortMax: 20100}}
 	}
 	r := releaseSim{newSimulation(w.State, obs), t}
 	r.decide = Decide

@@ -34,7 +34,10 @@ func newErrorRig(t *testing.T, change func(*intent.App)) *errorRig {
 	r := &errorRig{World: NewWorld(t), t: t, change: change, readyFor: time.Hour, obs: Observations{Settled: true, Hosts: map[string]HostObs{}}}
 	for _, h := range []string{"h1", "h2"} {
 		r.Enrol(h)
-		r.obs.Hosts[h] = HostObs{Alive: true, Reported: true, Ingress: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+		r.obs.Hosts[h] = HostObs{
+			Alive: true, Reported: true, Ingress: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100},
+		}
 	}
 	r.apply("1")
 	r.counts(failing, failing)

@@ -70,7 +70,11 @@ func TestEvictedCopyStaysAwayForTenMinutes(t *testing.T) {
 		obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 		for _, name := range []string{"h1", "h2"} {
 			w.Enrol(name)
-			obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, WellFor: time.Hour, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+			obs.Hosts[name] = HostObs{
+				Alive: true, Reported: true,
+				HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100},
+				WellFor:   time.Hour,
+			}
 		}
 		expect := func(age time.Duration, onFirst int) {
 			t.Helper()
@@ -113,7 +117,7 @@ func TestInvalidEvictionSpendsNoBudgetToken(t *testing.T) {
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2"} {
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}}
 	}
 	w.Put(NewApp("web", 1), NewApp("all", 0, func(a *intent.App) { a.Count, a.PerHost = nil, true }))
 	converge(w, obs)

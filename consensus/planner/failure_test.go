@@ -18,7 +18,7 @@ import (
 func TestRolloutFailsImmediatelyOnAFatalError(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
-	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}}
 	w.Put(NewApp("web", 2))
 	converge(w, obs)
 	good := w.App("web").Version
@@ -33,7 +33,8 @@ func TestRolloutFailsImmediatelyOnAFatalError(t *testing.T) {
 			if p.Version == bad {
 				seen = true
 				obs.Hosts["h1"].Copies[p.Key()] = CopyObs{
-					Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no such file", Age: time.Second,
+					CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no such file"},
+					Age:       time.Second,
 				}
 			}
 		}
@@ -50,12 +51,13 @@ func TestRolloutFailsImmediatelyOnAFatalError(t *testing.T) {
 func TestUnmovableFailingCopyShowsItsFailureCause(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
-	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}}
 	w.Put(NewApp("web", 1))
 	converge(w, obs)
 	p := w.State.PlacementsOf("web")[0]
 	obs.Hosts["h1"].Copies[p.Key()] = CopyObs{
-		Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "already running", Age: time.Minute,
+		CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "already running"},
+		Age:       time.Minute,
 	}
 	if why := Status(w.State, obs)[0].Copies[0].Why; !strings.HasPrefix(why, "already running; stays on h1") {
 		t.Errorf("the status says %q", why)
@@ -74,7 +76,7 @@ func TestMovesOfFailingCopiesAreRateLimitedByTheActionBudget(t *testing.T) {
 	for _, p := range w.State.Placements() {
 		if p.App != "web" {
 			ill[p.Host] = true
-			obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Age: time.Minute}
+			obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true}, Age: time.Minute}
 		}
 	}
 	left := func() map[string]int {

@@ -321,7 +321,7 @@ func TestVolumeOwnerOutlivesAppsThatMountIt(t *testing.T) {
 	// The lender's new version fails, and its stable one does not share.
 	w.round()
 	o, p := w.obs.Hosts["box1"], w.State.PlacementsOf("files")[0]
-	o.Copies[p.Key()], o.Slice = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true}, w.Index
+	o.Copies[p.Key()], o.SliceIndex = CopyObs{CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true}}, w.Index
 	w.obs.Hosts["box1"] = o
 	for _, c := range Decide(w.State, w.obs).Commands {
 		w.Must(c)
@@ -371,7 +371,7 @@ func BenchmarkGroupsAtRest(b *testing.B) {
 		w := &homeWorld{World: NewWorld(b), obs: Observations{Settled: true, Hosts: map[string]HostObs{}}}
 		for i := range 20 {
 			w.Enrol(fmt.Sprint("box", i))
-			w.obs.Hosts[fmt.Sprint("box", i)] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30}
+			w.obs.Hosts[fmt.Sprint("box", i)] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{CPU: 4, Memory: 8 << 30}}
 		}
 		var apps []intent.App
 		for i := range groups {

@@ -26,7 +26,7 @@ func newHomeWorld(t *testing.T, apps ...intent.App) *homeWorld {
 	w := &homeWorld{World: NewWorld(t), obs: Observations{Settled: true, Hosts: map[string]HostObs{}}}
 	for _, name := range []string{"box1", "box2", "box3"} {
 		w.Enrol(name)
-		w.obs.Hosts[name] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 21000, Boot: "boot"}
+		w.obs.Hosts[name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 21000, Kernel: "boot"}}
 	}
 	w.Put(apps...)
 	w.settle()
@@ -54,7 +54,7 @@ func (w *homeWorld) round() Decision {
 			continue
 		}
 		slice := w.State.AssignmentsOf(name)
-		o.Slice, o.Copies, o.Transfers = slice.Index, map[CopyKey]CopyObs{}, map[uint64]TransferObs{}
+		o.SliceIndex, o.Copies, o.Transfers = slice.Index, map[CopyKey]CopyObs{}, map[uint64]TransferObs{}
 		for _, a := range slice.Assignments {
 			c := simulatedCopyReport(&a.Placement, CopyObs{})
 			c.DataBytes = 120_000_000

@@ -152,14 +152,15 @@ func (s *jobSim) observe() Observations {
 	for _, h := range s.hosts {
 		o := HostObs{
 			Alive: h.reachable() || s.now-h.since < 3, Reported: h.last >= s.office, ReportAge: seconds(s.now - max(h.last, s.office)),
-			CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, Slice: h.slice, Copies: map[CopyKey]CopyObs{},
+			HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, SliceIndex: h.slice},
+			Copies:    map[CopyKey]CopyObs{},
 		}
 		if !h.reachable() {
 			o.DownFor = max(0, seconds(s.now-h.since-3))
 		}
 		if o.Reported {
 			for key, a := range h.seen {
-				o.Copies[key] = CopyObs{Version: a.Placement.Version, Generation: a.Placement.Generation, State: CopyStopped, Done: h.done[key]}
+				o.Copies[key] = CopyObs{CopyFacts: CopyFacts{Version: a.Placement.Version, Generation: a.Placement.Generation, State: CopyStopped, Done: h.done[key]}}
 			}
 			for key, x := range h.procs {
 				o.Copies[key] = x.observe(h.done[key])
@@ -171,7 +172,7 @@ func (s *jobSim) observe() Observations {
 }
 
 func (x *jobProc) observe(done uint64) CopyObs {
-	o := CopyObs{Version: x.p.Version, Generation: x.p.Generation, State: CopyStopped, Done: done}
+	o := CopyObs{CopyFacts: CopyFacts{Version: x.p.Version, Generation: x.p.Generation, State: CopyStopped, Done: done}}
 	switch {
 	case x.runs:
 		o.State, o.Ready = CopyRunning, true

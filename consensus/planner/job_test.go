@@ -25,7 +25,11 @@ func newJobWorld(t *testing.T, hosts ...string) *jobWorld {
 	w := &jobWorld{World: NewWorld(t), now: noon, hosts: hosts, obs: map[string]HostObs{}}
 	w.Enrol(hosts...)
 	for _, h := range hosts {
-		w.obs[h] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20010, Copies: map[CopyKey]CopyObs{}}
+		w.obs[h] = HostObs{
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20010},
+			Copies:    map[CopyKey]CopyObs{},
+		}
 	}
 	return w
 }
@@ -67,7 +71,7 @@ func (w *jobWorld) is(app string, state CopyState, change ...func(*CopyObs)) {
 	if !ok {
 		w.T.Fatalf("%s has no place", app)
 	}
-	o := CopyObs{Version: p.Version, Generation: p.Generation, State: state, Ready: state == CopyRunning}
+	o := CopyObs{CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: state, Ready: state == CopyRunning}}
 	for _, f := range change {
 		f(&o)
 	}
@@ -515,7 +519,7 @@ func TestChangingAnAppsKind(t *testing.T) {
 	w.settle()
 	for n := range 3 {
 		p, _ := w.State.Placement(CopyKey{App: "job", N: n})
-		w.obs[p.Host].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyRunning, Ready: true, ReadyFor: time.Hour}
+		w.obs[p.Host].Copies[p.Key()] = CopyObs{CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyRunning, Ready: true}, ReadyFor: time.Hour}
 	}
 	w.settle()
 	w.Must(Command{RestartApp: &RestartApp{App: "job"}})

@@ -44,7 +44,7 @@ func (v *meshView) lease(app string) lease {
 
 // holdsLease reports whether a host has the live lease of a singleton.
 func (a *appPlan) holdsLease(h *hostPlan) bool {
-	return a.lease.live && a.lease.Host == h.Name && a.lease.HostID == h.ID && (h.obs.Boot == "" || a.lease.Boot == h.obs.Boot)
+	return a.lease.live && a.lease.Host == h.Name && a.lease.HostID == h.ID && (h.obs.Kernel == "" || a.lease.Boot == h.obs.Kernel)
 }
 
 // lacksLease reports whether a singleton's copy has no lease. The copy does not start until leasePlanner has found that
@@ -60,12 +60,12 @@ func (r *placementRequest) leaseAllows(h *hostPlan) bool {
 	if !a.Spec.Singleton {
 		return true
 	}
-	return h.obs.Boot != "" && (r.moving || !a.lease.live || a.holdsLease(h))
+	return h.obs.Kernel != "" && (r.moving || !a.lease.live || a.holdsLease(h))
 }
 
 // leaseRefusal returns why leaseAllows refuses a host.
 func (r *placementRequest) leaseRefusal(h *hostPlan) string {
-	if h.obs.Boot == "" {
+	if h.obs.Kernel == "" {
 		return "unable to hold a lease"
 	}
 	return leaseWaitReason(r.app)
@@ -192,7 +192,7 @@ func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
 	c.host.reserve(a, c.Placement)
 	switch {
 	case target != nil && p.draft.moveTo(c, n.buildPlacement(target, version), leaseMoveReason(a, c)):
-	case c.Leaving != "" && c.host.reporting && c.host.obs.Boot != "":
+	case c.Leaving != "" && c.host.reporting && c.host.obs.Kernel != "":
 		p.moves.restartOnOldHost(a, c, n)
 	default:
 		p.draft.recordUnplaced(c.Key(), p.scheduler.refusal(n))

@@ -31,8 +31,8 @@ func TestFailingSingletonIsTriedElsewhere(t *testing.T) {
 		}
 		if !p.Stopped {
 			l.obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{
-				Version: p.Version, Generation: p.Generation, State: CopyBackoff,
-				Failed: true, Restarts: 5, Why: "no such library", Age: time.Minute,
+				CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyBackoff, Failed: true, Restarts: 5, Why: "no such library"},
+				Age:       time.Minute,
 			}
 		}
 		for _, c := range Decide(l.State, l.obs).Commands {

@@ -57,7 +57,7 @@ func simulatedLeases(s *state.State, obs state.Observations) map[string]state.Le
 		switch {
 		case !isResponsive(host):
 			o.Age = l.Timers.Grace
-		case !runs || host.Boot != "" && host.Boot != l.Boot:
+		case !runs || host.Kernel != "" && host.Kernel != l.Boot:
 			o.Ended = true
 		}
 		out[l.App] = o

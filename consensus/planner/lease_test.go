@@ -30,7 +30,8 @@ func newLeased(t *testing.T, hosts ...string) *leased {
 	l.Enrol(hosts...)
 	for _, h := range hosts {
 		l.obs.Hosts[h] = HostObs{
-			Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, Boot: "boot-" + h, Slice: UpToDate,
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, Kernel: "boot-" + h, SliceIndex: UpToDate},
 		}
 	}
 	l.Put(singleton("db"))
@@ -330,7 +331,7 @@ func TestSingletonGetsANewLeaseAfterItsHostReboots(t *testing.T) {
 	l := newLeased(t, "a", "b", "c")
 	first := l.lease()
 	o := l.obs.Hosts[first.Host]
-	o.Boot = "another"
+	o.Kernel = "another"
 	l.obs.Hosts[first.Host] = o
 	if d := Decide(l.State, l.obs); len(d.Commands) > 0 || len(d.Unplaced) != 1 {
 		t.Fatalf("before it says so: %+v", d)
@@ -391,7 +392,7 @@ func (l *leased) becomesSingle(name string) {
 			}
 		}
 		if host == placed()[0].Host {
-			o.Slice = 1
+			o.SliceIndex = 1
 		}
 		l.obs.Hosts[host] = o
 	}
@@ -399,7 +400,7 @@ func (l *leased) becomesSingle(name string) {
 		l.T.Fatalf("granted by an old report: %+v", d.Commands)
 	}
 	o := l.obs.Hosts[placed()[0].Host]
-	o.Slice = UpToDate
+	o.SliceIndex = UpToDate
 	l.obs.Hosts[placed()[0].Host] = o
 	l.settle()
 	if lease, _ := l.State.Lease(name); lease.Token == 0 || lease.Host != placed()[0].Host || placed()[0].Version != l.App(name).Version {

@@ -169,7 +169,7 @@ func TestCopyRestoredOnItsHostIsShownAsPendingNotStopped(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	home := w.hostOf("db")
 	w.observe(home, func(o *HostObs) {
-		o.Copies[db0] = CopyObs{Generation: o.Copies[db0].Generation - 1, State: CopyStopped}
+		o.Copies[db0] = CopyObs{CopyFacts: CopyFacts{Generation: o.Copies[db0].Generation - 1, State: CopyStopped}}
 	})
 	if _, st := w.why("db"); st.Copies[0].State != CopyPending {
 		t.Errorf("with the report of the last generation: %+v", st.Copies[0])

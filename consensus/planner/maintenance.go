@@ -95,7 +95,7 @@ func (p *maintenancePlanner) bootID() string {
 	if r := p.host.obs.Maintenance; r != nil && r.Boot != "" && len(r.Boot) <= state.MaxID {
 		return r.Boot
 	}
-	return p.host.obs.Boot
+	return p.host.obs.Kernel
 }
 
 func (p *maintenancePlanner) stepPendingReason() string {

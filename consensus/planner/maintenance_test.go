@@ -92,14 +92,15 @@ func (s *rebootSim) observe() Observations {
 	}
 	for _, h := range s.hosts {
 		o := HostObs{
-			Alive: s.up(h), Reported: true, Boot: h.boot(), Slice: h.seen.Index, Copies: map[CopyKey]CopyObs{}, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100,
-			WellFor: seconds(s.now - max(h.upAt, s.office)), Maintenance: &MaintenanceReport{Behind: s.now < h.caughtUp},
+			Alive: s.up(h), Reported: true,
+			HostFacts: HostFacts{Kernel: h.boot(), SliceIndex: h.seen.Index, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100, Maintenance: &MaintenanceReport{Behind: s.now < h.caughtUp}},
+			Copies:    map[CopyKey]CopyObs{}, WellFor: seconds(s.now - max(h.upAt, s.office)),
 		}
 		if !o.Alive {
 			o.ReportAge, o.DownFor = seconds(s.now-h.downAt), seconds(s.now-h.downAt)
 		}
 		for key, c := range h.copies {
-			seen := CopyObs{Version: c.Version, Generation: c.Generation, State: CopyStarting}
+			seen := CopyObs{CopyFacts: CopyFacts{Version: c.Version, Generation: c.Generation, State: CopyStarting}}
 			if c.goneAt > 0 {
 				seen.State = CopyStopping
 			} else if s.now >= c.readyAt {

@@ -20,7 +20,9 @@ func TestFailedRollbackSuggestsRestoringTheBackupBeforeTheUpdate(t *testing.T) {
 		Spec: version("1"), Version: "v1", Stable: "v1", Versions: map[string]intent.App{"v1": version("1"), "v2": version("2")},
 		Rollout: Rollout{Back: true, Failed: "v2"}, History: []Applied{{Version: "v1", At: 1}, {Version: "v2", At: 1772366400}},
 	}}}
-	a.copies = []*copyPlan{{app: a, Placement: Placement{Version: "v1"}, host: &hostPlan{reporting: true}, reportCurrent: true, obs: CopyObs{Failed: true}}}
+	a.copies = []*copyPlan{{app: a, Placement: Placement{Version: "v1"}, host: &hostPlan{reporting: true}, reportCurrent: true, obs: CopyObs{
+		CopyFacts: CopyFacts{Failed: true},
+	}}}
 	st := AppStatus{App: "db", State: AppDegraded}
 	if a.addMigrationHint(&st); !st.Migrated || !strings.HasSuffix(st.Why, "ganglion backup restore db --at '2026-03-01T12:00:00Z'") {
 		t.Errorf("%+v", st)

@@ -9,7 +9,7 @@ import (
 
 // mayStillRun reports whether the process of an orphan, a copy that is no longer assigned to the host, may still run.
 func (h *hostPlan) mayStillRun(orphan *state.Orphan) bool {
-	if !h.obs.Reported || h.obs.Slice < orphan.Index {
+	if !h.obs.Reported || h.obs.SliceIndex < orphan.Index {
 		return true
 	}
 	o, known := h.obs.Copies[orphan.Key()]

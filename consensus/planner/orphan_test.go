@@ -19,8 +19,8 @@ func takenAway(t *testing.T, change ...func(*intent.App)) (*World, Observations)
 	w.Enrol("h1", "h2")
 	for _, h := range []string{"h1", "h2"} {
 		obs.Hosts[h] = HostObs{
-			Alive: true, Reported: true, Slice: w.State.AssignmentsOf(h).Index, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100,
-			Labels: map[string]string{"host": h}, Boot: "boot-" + h,
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{SliceIndex: w.State.AssignmentsOf(h).Index, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100, Labels: map[string]string{"host": h}, Kernel: "boot-" + h},
 		}
 	}
 	w.Put(NewApp("web", 1, func(a *intent.App) { a.Place.Require = []string{"host == 'h1'"} }))
@@ -36,7 +36,7 @@ func takenAway(t *testing.T, change ...func(*intent.App)) (*World, Observations)
 // says sets a host's report on its current assignments, with the given copies.
 func says(w *World, obs Observations, host string, copies map[CopyKey]CopyObs) {
 	o := obs.Hosts[host]
-	o.Slice, o.Copies = w.State.AssignmentsOf(host).Index, copies
+	o.SliceIndex, o.Copies = w.State.AssignmentsOf(host).Index, copies
 	obs.Hosts[host] = o
 }
 
@@ -63,7 +63,7 @@ func begins(t *testing.T, w *World, obs Observations, what string) {
 func TestUnassignedCopyCountsAsRunningUntilItsHostReportsItGone(t *testing.T) {
 	w, obs := takenAway(t)
 	waits(t, w, obs, "nothing is reported yet")
-	running := map[CopyKey]CopyObs{{App: "web", N: 0}: {Version: "v", Generation: 4, State: CopyStopping}}
+	running := map[CopyKey]CopyObs{{App: "web", N: 0}: {CopyFacts: CopyFacts{Version: "v", Generation: 4, State: CopyStopping}}}
 	says(w, obs, "h1", running)
 	waits(t, w, obs, "it still stops")
 	says(w, obs, "h1", nil)

@@ -337,7 +337,7 @@ func (a *appPlan) hasDataForCopy(n int) bool {
 func (p *placementPlanner) repairPorts(a *appPlan) {
 	for _, c := range a.copies {
 		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent ||
-			len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.reachedChangeLimit() {
+			len(c.host.obs.PortsTaken) == 0 || c.lacksLease() || p.draft.reachedChangeLimit() {
 			continue
 		}
 		spec := a.Versions[c.Version]

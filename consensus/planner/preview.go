@@ -272,7 +272,7 @@ func (sim *simulation) capacity(initial *state.State) []topology.Capacity {
 					c.PortsFree--
 				}
 			}
-			for _, port := range host.obs.Ports {
+			for _, port := range host.obs.PortsTaken {
 				if _, ours := host.ports[port]; !ours && port >= first && port <= last {
 					c.PortsFree--
 				}

@@ -219,7 +219,7 @@ func (sim *simulation) applyAssignments() {
 		}
 
 		sim.applied[e.Name] = index
-		o.Slice = index
+		o.SliceIndex = index
 		old := o.Copies
 		o.Copies = map[topology.CopyKey]state.CopyObs{}
 		for p := range sim.state.EachPlacementOn(e.Name) {
@@ -247,10 +247,13 @@ func simulatedTransferReports(transfers []state.AppTransfer, host string) map[ui
 // simulatedCopyReport returns the simulated status of a copy, assuming that it starts or stops instantly when told to.
 func simulatedCopyReport(p *state.Placement, before state.CopyObs) state.CopyObs {
 	if p.Stopped {
-		return state.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}
+		return state.CopyObs{CopyFacts: state.CopyFacts{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}}
 	}
 	if before.Generation == p.Generation && before.Failed {
 		return before // a copy that is known to fail keeps failing
 	}
-	return state.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: intent.MaxSpan.Std()}
+	return state.CopyObs{
+		CopyFacts: state.CopyFacts{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true},
+		ReadyFor:  intent.MaxSpan.Std(),
+	}
 }

@@ -263,7 +263,7 @@ func TestPlanListsCopiesThatAreDown(t *testing.T) {
 func TestPlanReportsFreeCPUMemoryAndPortsOfEachHost(t *testing.T) {
 	w, obs := ten(t)
 	h := obs.Hosts["h5"]
-	h.Ports = []int{20001, 80}
+	h.PortsTaken = []int{20001, 80}
 	obs.Hosts["h5"] = h
 	silent := obs.Hosts["h6"]
 	silent.ReportAge = time.Minute

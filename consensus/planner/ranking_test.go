@@ -20,11 +20,12 @@ func randomMesh(w *World, rnd *rand.Rand) Observations {
 		name := fmt.Sprintf("h%d", i)
 		w.Enrol(name)
 		o := HostObs{
-			Alive: rnd.IntN(10) > 0, Reported: true, Slice: UpToDate, CPU: float64(1 + rnd.IntN(8)), Memory: 8 << 30, PortMin: 20000, PortMax: 20000 + rnd.IntN(9),
-			Labels: map[string]string{"zone": string(rune('a' + rnd.IntN(3))), "rack": fmt.Sprint(rnd.IntN(8))}, Copies: map[CopyKey]CopyObs{},
+			Alive: rnd.IntN(10) > 0, Reported: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: float64(1 + rnd.IntN(8)), Memory: 8 << 30, PortMin: 20000, PortMax: 20000 + rnd.IntN(9), Labels: map[string]string{"zone": string(rune('a' + rnd.IntN(3))), "rack": fmt.Sprint(rnd.IntN(8))}},
+			Copies:    map[CopyKey]CopyObs{},
 		}
 		if rnd.IntN(3) == 0 {
-			o.Copies[CopyKey{App: "web", N: rnd.IntN(40)}] = CopyObs{State: []CopyState{CopyStopped, CopyRunning}[rnd.IntN(2)]}
+			o.Copies[CopyKey{App: "web", N: rnd.IntN(40)}] = CopyObs{CopyFacts: CopyFacts{State: []CopyState{CopyStopped, CopyRunning}[rnd.IntN(2)]}}
 		}
 		obs.Hosts[name] = o
 	}

@@ -48,8 +48,8 @@ func (f *field) join() {
 	name := fmt.Sprintf("h%d", len(f.obs.Hosts)+1)
 	f.Enrol(name)
 	f.obs.Hosts[name] = HostObs{
-		Alive: true, Reported: true, Slice: UpToDate, CPU: []float64{4, 4, 8}[f.rnd.IntN(3)], Memory: 8 << 30, PortMin: 20000, PortMax: 20200, CanUser: true,
-		Labels: map[string]string{"zone": []string{"a", "b", "c"}[f.rnd.IntN(3)], "disk": []string{"ssd", "hdd"}[f.rnd.IntN(2)]},
+		Alive: true, Reported: true,
+		HostFacts: HostFacts{SliceIndex: UpToDate, CPU: []float64{4, 4, 8}[f.rnd.IntN(3)], Memory: 8 << 30, PortMin: 20000, PortMax: 20200, CanUser: true, Labels: map[string]string{"zone": []string{"a", "b", "c"}[f.rnd.IntN(3)], "disk": []string{"ssd", "hdd"}[f.rnd.IntN(2)]}},
 	}
 }
 

@@ -19,7 +19,11 @@ func lopsidedMesh(t *testing.T, set Rebalance, change ...func(*intent.App)) (*Wo
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2"} {
 		w.Enrol(name)
-		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999, WellFor: requiredHealthyTime}
+		obs.Hosts[name] = HostObs{
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 29999},
+			WellFor:   requiredHealthyTime,
+		}
 		if name == "h1" {
 			w.Put(NewApp("web", 2, change...))
 			converge(w, obs)
@@ -163,7 +167,7 @@ func TestFailedReplacementsAreNotRetriedForever(t *testing.T) {
 		for _, p := range w.State.PlacementsOf("web") {
 			if p.Relief != nil {
 				tried[p.Host] = true
-				obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no"}
+				obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{CopyFacts: CopyFacts{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no"}}
 			}
 		}
 	}

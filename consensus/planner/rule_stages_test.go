@@ -78,7 +78,7 @@ func (s *staged) obs() Observations {
 	}
 	down := 0
 	for name, h := range s.hosts {
-		o := HostObs{Alive: h.alive, Reported: true, Labels: map[string]string{"zone": h.zone}, Slice: h.slice.Index}
+		o := HostObs{Alive: h.alive, Reported: true, HostFacts: HostFacts{Labels: map[string]string{"zone": h.zone}, SliceIndex: h.slice.Index}}
 		if !h.alive {
 			o.DownFor, o.ReportAge = s.now-h.since, s.now-h.since+MissedReport
 			down++

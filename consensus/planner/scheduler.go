@@ -138,7 +138,7 @@ func (h *hostPlan) canAssignPorts(n *placementRequest) bool {
 		return true
 	}
 	if n.staticPortCount == 0 {
-		free := min(65535, h.obs.PortMax) - max(1, h.obs.PortMin) + 1 - len(h.ports) - len(h.obs.Ports) - len(h.published)
+		free := min(65535, h.obs.PortMax) - max(1, h.obs.PortMin) + 1 - len(h.ports) - len(h.obs.PortsTaken) - len(h.published)
 		for _, m := range h.reservingOrphans { // order does not matter
 			free -= len(m.Ports)
 		}
@@ -218,7 +218,7 @@ func containsPort(ports map[string]int, port int) bool {
 	return false
 }
 
-func (h *hostPlan) portTaken(port int) bool { return slices.Contains(h.obs.Ports, port) }
+func (h *hostPlan) portTaken(port int) bool { return slices.Contains(h.obs.PortsTaken, port) }
 
 // buildPlacement returns the placement of a copy on a host that accepts it.
 func (r *placementRequest) buildPlacement(h *hostPlan, version string) state.Placement {

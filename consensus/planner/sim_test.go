@@ -183,8 +183,8 @@ const lateAfter = 9
 
 func (x *proc) observe(now int) CopyObs {
 	o := CopyObs{
-		Version: x.p.Version, Generation: x.p.Generation, State: CopyStarting,
-		Age: seconds(now - x.began), Ready: x.ready(now), Smoke: x.smoke,
+		CopyFacts: CopyFacts{Version: x.p.Version, Generation: x.p.Generation, State: CopyStarting, Ready: x.ready(now), Smoke: x.smoke},
+		Age:       seconds(now - x.began),
 	}
 	if x.smoke != 0 && now > x.smokeAt+1 {
 		if o.SmokeEnd = SmokePassed; x.spec.Run.Env["SMOKE"] == "bad" {
@@ -240,14 +240,14 @@ func (s *sim) observe() Observations {
 		cut := h.dead || h.deaf
 		o := HostObs{
 			Alive: !cut || s.now-h.since < 3, Reported: h.last >= s.office, ReportAge: seconds(s.now - max(h.last, s.office)),
-			CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, Ports: h.taken,
-			CanUser: h.user, Labels: h.labels, Slice: h.seen.Index, Copies: map[CopyKey]CopyObs{},
+			HostFacts: HostFacts{CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, PortsTaken: h.taken, CanUser: h.user, Labels: h.labels, SliceIndex: h.seen.Index},
+			Copies:    map[CopyKey]CopyObs{},
 		}
 		if h.cpu > 0 {
 			o.CPU = h.cpu
 		}
 		if h.told != nil {
-			o.Copies, o.Slice = h.told, h.toldSlice
+			o.Copies, o.SliceIndex = h.told, h.toldSlice
 		} else if o.Reported {
 			for key, x := range h.procs { // of a cut host: as it was, or worse
 				o.Copies[key] = x.observe(h.last)
@@ -454,7 +454,7 @@ func (s *sim) scale() {
 // slow delays the next reports of a host, so briefly that none counts as missed.
 func (s *sim) slow(h *simHost) {
 	if o := s.observe().Hosts[h.name]; o.Reported && o.ReportAge <= seconds(1) {
-		h.told, h.toldSlice, h.slow = o.Copies, o.Slice, s.now+1+s.rnd.IntN(3)
+		h.told, h.toldSlice, h.slow = o.Copies, o.SliceIndex, s.now+1+s.rnd.IntN(3)
 		s.say("%s reports nothing more until %d", h.name, h.slow)
 	}
 }

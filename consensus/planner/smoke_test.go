@@ -14,7 +14,7 @@ import (
 func TestSmokeResultOfAnEarlierAttemptIsIgnored(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
-	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}}
 	spec := NewApp("web", 1, func(a *intent.App) {
 		a.Checks = []intent.Check{{Type: intent.CheckSmoke, Command: []string{"/bin/try"}}}
 		a.Update.OnFailure = intent.OnFailureHold

@@ -203,12 +203,12 @@ func newMeshView(s *state.State, obs state.Observations) *meshView {
 
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
-		if len(o.Boot) > state.MaxID {
-			o.Boot = "" // a lease grant with so long a boot id would get the whole Place command rejected
+		if len(o.Kernel) > state.MaxID {
+			o.Kernel = "" // a lease grant with so long a boot id would get the whole Place command rejected
 		}
 		h := &hostPlan{
 			Host: *e, obs: o, reporting: o.Alive && o.HasRecentReport(),
-			upToDate: o.Reported && o.Slice >= index, copiesByApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
+			upToDate: o.Reported && o.SliceIndex >= index, copiesByApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)
 		v.byName[e.Name] = h

@@ -36,7 +36,7 @@ func TestCopyStopsGettingNewConnectionsShortlyBeforeItsUpdate(t *testing.T) {
 		w.settle()
 		for _, p := range w.State.PlacementsOf("web") {
 			if p.Surge {
-				w.obs[p.Host].Copies[p.Key()] = CopyObs{Generation: p.Generation, State: CopyRunning, Ready: true, ReadyFor: c.readyFor}
+				w.obs[p.Host].Copies[p.Key()] = CopyObs{CopyFacts: CopyFacts{Generation: p.Generation, State: CopyRunning, Ready: true}, ReadyFor: c.readyFor}
 			}
 		}
 		if d := Decide(w.State, w.observations()); fmt.Sprint(d.Withdrawn) != c.want || len(acts(d)) > 0 {
@@ -64,7 +64,7 @@ func TestStopFirstUpdateDrainsTheNextCopyWhileThePreviousIsVerified(t *testing.T
 		}))
 		w.settle()
 		first := w.State.PlacementsOf("web")[0]
-		w.obs[first.Host].Copies[first.Key()] = CopyObs{Generation: first.Generation, State: CopyRunning, Ready: true, ReadyFor: c.readyFor}
+		w.obs[first.Host].Copies[first.Key()] = CopyObs{CopyFacts: CopyFacts{Generation: first.Generation, State: CopyRunning, Ready: true}, ReadyFor: c.readyFor}
 		if d := Decide(w.State, w.observations()); fmt.Sprint(d.Withdrawn) != c.want || (len(acts(d)) > 0) != (c.readyFor >= 5*time.Second) {
 			t.Errorf("%s: %+v; want %s withdrawn", name, d, c.want)
 		}

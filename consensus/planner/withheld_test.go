@@ -27,7 +27,10 @@ func TestNoAutomaticMovesDuringFreezeOrMassFailure(t *testing.T) {
 			converge(w, obs)
 			at := func(app string) Placement { return w.State.PlacementsOf(app)[0] }
 			ill := at("ill")
-			obs.Hosts[ill.Host].Copies[ill.Key()] = CopyObs{Version: ill.Version, Generation: ill.Generation, State: CopyFailed, Failed: true, Age: time.Minute}
+			obs.Hosts[ill.Host].Copies[ill.Key()] = CopyObs{
+				CopyFacts: CopyFacts{Version: ill.Version, Generation: ill.Generation, State: CopyFailed, Failed: true},
+				Age:       time.Minute,
+			}
 			w.Must(Command{Evict: &Evict{App: "sent", Host: at("sent").Host, Why: "evicted by reflex flee", Loan: w.Borrow(at("sent").Host, 1).Loan}})
 			w.FreeBudget()
 			w.Must(Command{SetDrain: &SetDrain{Host: at("drained").Host, Drain: DrainDraining}})

@@ -211,7 +211,11 @@ func TestRootCannotBeForbiddenWhileACopyOfAnOldVersionRunsAsRoot(t *testing.T) {
 
 func imageHosts() Observations {
 	host := func(arch string) HostObs {
-		return HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 1, Memory: 1 << 30, CanUser: true, ImageArch: arch, NoImages: arch == ""}
+		return HostObs{
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 1, Memory: 1 << 30, CanUser: true, ImageArch: arch},
+			NoImages:  arch == "",
+		}
 	}
 	return Observations{Settled: true, Now: noon, Hosts: map[string]HostObs{"arm": host("arm64"), "old": host(""), "x86": host("amd64")}}
 }

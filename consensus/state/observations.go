@@ -1,7 +1,6 @@
 package state
 
 import (
-	"net/netip"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -61,6 +60,11 @@ type Observations struct {
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from
 // the start of the leader's term. Ages use the leader's monotonic clock.
 type HostObs struct {
+	// The facts of the host's last report.
+	HostFacts
+	DataFacts `json:"-"`
+	ReflexFacts
+
 	Alive    bool          // whether gossip lists the host as alive
 	Suspect  bool          // gossip suspects a failure
 	Hung     bool          // gossip has lost the host, but its kernel still answers: only the agent hangs
@@ -71,20 +75,9 @@ type HostObs struct {
 	// ReportAge is the time since the host's last report, or since this leader took over. It is normalised so that each
 	// missed heartbeat counts as 2 s, whatever the real interval.
 	ReportAge time.Duration
-	Labels    map[string]string
-	CPU       float64 // cores
-	Memory    int64   // bytes
-	PortMin   int
-	PortMax   int
-	Ports     []int  // ports that cannot be assigned, because an unrelated process is using them
-	CanUser   bool   // whether it can run copies as another user (root)
-	Boot      string // the kernel's boot id
 	// Joining is set if the host has just been enrolled, and has yet to appear in gossip or to report. It counts as
 	// Alive meanwhile.
 	Joining bool `json:"-"`
-	// Disk says why the host's disk rejects writes, or is empty if it works. A host with such a disk gets no new copies. The
-	// field is left out of snapshot files, so that the oldest ganglion release can still read them.
-	Disk string `json:"-"`
 	// Cordon is the cause for which the host has taken itself out of service.
 	Cordon topology.Cordon `json:"-"`
 	// CordonedFor is how long this leader has seen the present cause of the cordon.
@@ -108,40 +101,18 @@ type HostObs struct {
 	// NoServices is true if the host has no service discovery, because its agent is too old or has services = "off". Such a
 	// host cannot resolve the addresses of other apps, or delay an app until its dependencies are up.
 	NoServices bool `json:"-"`
-	// Arch is the host's architecture, or empty if that is unknown. Emulates is set if it runs the programs of others too.
-	Arch     string `json:"-"`
-	Emulates bool   `json:"-"`
-	// NoImages is set if the host cannot run container images. ImageArch is the architecture of the images that it
-	// runs, or empty if that is unknown, as in a snapshot file.
-	NoImages  bool   `json:"-"`
-	ImageArch string `json:"-"`
+	// Arch is the host's architecture, or empty if that is unknown.
+	Arch string `json:"-"`
+	// NoImages is set if the host has reported that it cannot run container images.
+	NoImages bool `json:"-"`
 	// NoNetwork explains why the host cannot give a copy its own network. It is empty if the host can.
 	NoNetwork NoNetwork `json:"-"`
 	// Paths describes the host paths that copies may mount. It is nil if they are unknown, as in a snapshot file.
 	Paths *HostPathsObs `json:"-"`
-	// Settings says which centrally declared configuration the agent has applied. It is nil if the agent is too old for
-	// that. OwnLabels holds only the labels that come from the host itself, without the centrally declared ones.
-	Settings  *SettingsReport   `json:"-"`
+	// OwnLabels holds only the labels that come from the host itself, without the centrally declared ones.
 	OwnLabels map[string]string `json:"-"`
-	// Restic reports whether restic is installed, which backups need.
-	Restic bool `json:"-"`
-	// Maintenance reports whether the host can be rebooted or upgraded. It is nil for an agent of an earlier release.
-	Maintenance *MaintenanceReport `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
-	// Checkpoints holds new summaries of the copies' volumes, which the host wants the leader to commit. The host repeats
-	// each one until it learns that it was committed.
-	Checkpoints []CopyCheckpoint `json:"-"`
-	// Lineages holds the version history of each copy's data on this host. The Rests field lists the idle copies, which have
-	// not written to their volumes for a while.
-	Lineages []CopyLineage `json:"-"`
-	Rests    []CopyRest    `json:"-"`
-	// Kept lists the unused data directories on the host, including those of copies that have no placement.
-	Kept []topology.KeptData `json:"-"`
-	// Free is the approximate free disk space for the data of copies, in bytes, or 0 if it is unknown.
-	Free int64 `json:"-"`
-	// Inodes describes the same disk as Free.
-	Inodes Inodes `json:"-"`
 	// Mirrors holds the state of the mirrors that the host keeps for other hosts.
 	Mirrors map[topology.CopyKey]MirrorObs `json:"-"`
 	// Backups holds the state of the backups that the host makes of its own copies.
@@ -154,9 +125,6 @@ type HostObs struct {
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
 	WellFor time.Duration
-	Slice   uint64     // index of the assignments that the last report is based on
-	Stages  []StageObs // how each self-healing rule that is being rolled out behaves on this host
-	Wants   []string   // floating IPs that the host is willing to take over, without prefix lengths
 	// OwnsAddress is set if the ingress's floating address is one of the host's own addresses.
 	OwnsAddress bool `json:"-"`
 	// Copies holds the state of every copy on the host. Even a host's first report is complete, so a copy that is missing
@@ -189,63 +157,27 @@ const (
 // CopyObs is a copy as its host reports it. A stopped copy may be left out or
 // reported as stopped.
 type CopyObs struct {
-	Version    string
-	Generation uint64 // generation of the placement that the copy runs or is switching to
-	State      topology.CopyState
-	Ready      bool
-	ReadyFor   time.Duration
+	CopyFacts
+
+	ReadyFor time.Duration
 	// UnreadyFor is the time since the copy was last ready, or since it began starting. If it is 0, the planner falls back
 	// to the copy's age, which can make a brief outage look like a failed start.
 	UnreadyFor time.Duration
 	Age        time.Duration // time since the host began working on this generation
 	BestReady  time.Duration // the longest time that the copy has stayed ready, up to now; 0 if unknown
-	Failed     bool          // this generation cannot work: bad binary, restart limit reached, or unhealthy for too long
-	Why        string
 	// LapsedAfter is how long the copy stayed ready before it exited or failed its checks. If that has happened several
 	// times in this generation, it is the longest of those periods. It is 0 if the host knows of no such failure.
 	LapsedAfter time.Duration
-	LapsedWhy   string
-	Done        uint64 // the last generation that ran to completion; 0: none
 
-	Smoke    uint64     // id (Assignment.Smoke) of the latest run of smoke checks; 0 if none began
-	SmokeEnd SmokeState // outcome of the smoke checks; empty while they run
-	SmokeWhy string     // why the smoke checks failed
-
-	Restarts int  // number of restarts within this generation
-	GaveUp   bool `json:"-"` // the copy has failed in its only run; see intent.App.RunsOnce
-	// Spared is true while the host waits for run.before or for the start of a copy with data, and sees progress. The
-	// copy then has no deadline.
-	Spared bool `json:"-"`
-	// SlowStart is true if such a copy has failed its health checks too often. Agents before WriterLevel report only this.
-	SlowStart bool `json:"-"`
-	// DataChanged is true if a version that DataGuard.Watch covers may have changed the copy's data.
-	DataChanged bool `json:"-"`
-	// Selected lists the role-based ports whose traffic this copy gets, for example because a health check found it to be
-	// the database primary. It is empty unless the copy is ready.
-	Selected Selection `json:"-"`
-
-	// The fields below are used only for status output.
-	Crashes int `json:"-"` // number of recent exits and restarts after failed checks; see CopyStatus.Crashes
-	// LoadFailed is set while the copy is down, because the command that loads its dump has failed.
-	LoadFailed bool `json:"-"`
-	Loading    bool `json:"-"` // the copy has yet to load its dump, and must get no clients
-	Pid        int
-	Since      time.Time
-	Addr       netip.Addr `json:"-"` // the copy's IP address, if it has a network of its own
-	// OutOfMemory and MemoryLimit describe the last kill for lack of memory; see CopyStatus.
-	OutOfMemory bool  `json:"-"`
-	MemoryLimit int64 `json:"-"`
-
-	// DataBytes is the size of the copy's volumes, and DataWritten the time of the last write;
-	// zero: unknown. Snapshot files omit both, like HostObs.Disk.
-	DataBytes   int64     `json:"-"`
+	Since time.Time // used only for status output
+	// DataWritten is the time of the last write to the copy's volumes, or zero if it is unknown.
 	DataWritten time.Time `json:"-"`
 }
 
 // SmokeState is how the smoke checks of a copy ended.
 type SmokeState string
 
-// The outcomes of smoke checks. CopyObs.SmokeWhy has the reason for a failure.
+// The outcomes of smoke checks. CopyFacts.SmokeWhy has the reason for a failure.
 const (
 	SmokePassed SmokeState = "passed"
 	SmokeFailed SmokeState = "failed"
@@ -272,10 +204,3 @@ type StageObs struct {
 
 // MissedReport is the HostObs.ReportAge at which a host counts as silent.
 const MissedReport = 5 * time.Second
-
-// Inodes are the approximate numbers of free and used inodes of a disk. Both are 0 if they are unknown, or if the file system
-// has no limit.
-type Inodes struct {
-	Free int64 `json:"free,omitempty"`
-	Used int64 `json:"used,omitempty"`
-}

@@ -44,7 +44,7 @@ func TestPackagesKeptOnlyForRollbackAreListed(t *testing.T) {
 	expect(Observations{}, "2", "4", "3", "2") // without the layer that all share
 	release("5", false)
 	expect(Observations{}, "1", "4", "3", "2") // the rollout would go back to 1
-	running := Observations{Hosts: map[string]HostObs{"h1": {Copies: map[CopyKey]CopyObs{{App: "shop"}: {Version: versions["3"]}}}}}
+	running := Observations{Hosts: map[string]HostObs{"h1": {Copies: map[CopyKey]CopyObs{{App: "shop"}: {CopyFacts: CopyFacts{Version: versions["3"]}}}}}}
 	expect(running, "1", "4", "2")
 	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "shop", Host: "h1", Version: versions["2"]}}}})
 	w.Must(Command{NameImage: &NamedImage{Name: "old:1", Digest: digestOf("4"), Layers: map[string][]string{"amd64": {digestOf("a4")}}}})

@@ -168,21 +168,16 @@ func drawObservations(t *rapid.T) Observations {
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		o := HostObs{
-			Alive: rapid.IntRange(0, 3).Draw(t, "alive") > 0, Reported: rapid.IntRange(0, 5).Draw(t, "reported") > 0,
-			ReportAge: time.Duration(rapid.SampledFrom([]int{0, 1, 4, 6, 60}).Draw(t, "age")) * time.Second,
-			CPU:       4, Memory: 1 << 30, PortMin: rapid.IntRange(-1, 3).Draw(t, "min"), PortMax: rapid.IntRange(0, 4).Draw(t, "max"),
-			Labels: map[string]string{"zone": rapid.SampledFrom([]string{"a", "b"}).Draw(t, "zone")},
-			Ports:  rapid.SliceOfN(rapid.IntRange(0, 4), 0, 2).Draw(t, "taken"), CanUser: rapid.Bool().Draw(t, "can_user"),
-			Copies: map[CopyKey]CopyObs{},
+			Alive: rapid.IntRange(0, 3).Draw(t, "alive") > 0, Reported: rapid.IntRange(0, 5).Draw(t, "reported") > 0, ReportAge: time.Duration(rapid.SampledFrom([]int{0, 1, 4, 6, 60}).Draw(t, "age")) * time.Second,
+			HostFacts: HostFacts{CPU: 4, Memory: 1 << 30, PortMin: rapid.IntRange(-1, 3).Draw(t, "min"), PortMax: rapid.IntRange(0, 4).Draw(t, "max"), Labels: map[string]string{"zone": rapid.SampledFrom([]string{"a", "b"}).Draw(t, "zone")}, PortsTaken: rapid.SliceOfN(rapid.IntRange(0, 4), 0, 2).Draw(t, "taken"), CanUser: rapid.Bool().Draw(t, "can_user")},
+			Copies:    map[CopyKey]CopyObs{},
 		}
 		o.ImageArch = rapid.SampledFrom([]string{"amd64", "amd64", "arm64", ""}).Draw(t, "arch")
 		o.NoImages = o.ImageArch == ""
 		for _, app := range []string{"a", "b"} {
 			o.Copies[CopyKey{app, rapid.IntRange(0, 2).Draw(t, "n")}] = CopyObs{
-				Generation: rapid.Uint64Range(0, 30).Draw(t, "generation"), Ready: rapid.Bool().Draw(t, "ready"),
-				ReadyFor: time.Hour, Age: time.Hour, Failed: rapid.IntRange(0, 4).Draw(t, "failed") == 0,
-				Done:  rapid.Uint64Range(0, 30).Draw(t, "done"),
-				State: rapid.SampledFrom([]CopyState{CopyRunning, CopyStopped, CopyFailed, "odd"}).Draw(t, "state"),
+				CopyFacts: CopyFacts{Generation: rapid.Uint64Range(0, 30).Draw(t, "generation"), Ready: rapid.Bool().Draw(t, "ready"), Failed: rapid.IntRange(0, 4).Draw(t, "failed") == 0, Done: rapid.Uint64Range(0, 30).Draw(t, "done"), State: rapid.SampledFrom([]CopyState{CopyRunning, CopyStopped, CopyFailed, "odd"}).Draw(t, "state")},
+				ReadyFor:  time.Hour, Age: time.Hour,
 			}
 		}
 		if rapid.IntRange(0, 6).Draw(t, "known") > 0 {

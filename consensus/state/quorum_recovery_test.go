@@ -23,11 +23,12 @@ func obedient(s *State) Observations {
 	for _, h := range s.Hosts() {
 		assigned := s.AssignmentsOf(h.Name)
 		o := HostObs{
-			Alive: true, Reported: true, Boot: "boot", CPU: 64, Memory: 1 << 40,
-			PortMin: 20000, PortMax: 20100, Slice: assigned.Index, Copies: map[CopyKey]CopyObs{},
+			Alive: true, Reported: true,
+			HostFacts: HostFacts{Kernel: "boot", CPU: 64, Memory: 1 << 40, PortMin: 20000, PortMax: 20100, SliceIndex: assigned.Index},
+			Copies:    map[CopyKey]CopyObs{},
 		}
 		for _, a := range assigned.Assignments {
-			c := CopyObs{Generation: a.Placement.Generation, Version: a.Placement.Version, State: CopyStopped}
+			c := CopyObs{CopyFacts: CopyFacts{Generation: a.Placement.Generation, Version: a.Placement.Version, State: CopyStopped}}
 			if !a.Placement.Stopped {
 				c.State, c.Ready, c.ReadyFor, c.Age = CopyRunning, true, time.Hour, time.Hour
 			}

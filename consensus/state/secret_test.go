@@ -278,7 +278,7 @@ func TestSecretsRequireUpgradedVoters(t *testing.T) {
 	}
 	w = withSecret(t, "")
 	w.putBound(NewApp("web", 1, uses("pw", "")))
-	old := HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 1, Memory: 1 << 30, LevelsBehind: Level - AccessLevel + 1}
+	old := HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 1, Memory: 1 << 30}, LevelsBehind: Level - AccessLevel + 1}
 	d := planner.Decide(w.State, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
 	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
 		t.Errorf("on hosts of an earlier release: %+v", d)

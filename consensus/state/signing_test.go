@@ -337,7 +337,7 @@ func TestPlanListsTheAppsThatTheSigningPolicyWouldRefuse(t *testing.T) {
 	ask := put(NewApp("old", 2, packaged(digestOf("1"))), NewApp("plain", 1), NewApp("web", 1, packaged(digestOf("2"))), NewApp("far", 1, fetched(digestOf("3"))))
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, h := range []string{"h1", "h2"} {
-		obs.Hosts[h] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020}
+		obs.Hosts[h] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020}}
 	}
 	p := planner.Plan(w.State, obs, WhatIf{Put: ask})
 	if len(p.Refused) != 2 || p.Refused[0].App != "web" || p.Refused[1].App != "far" ||

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -37,8 +38,11 @@ func TestSnapshotFileHasExactlyTheFieldsThatTheFirstReleaseReads(t *testing.T) {
 		if names := strings.Join(slices.Sorted(maps.Keys(got)), " "); err != nil || names != c.fields {
 			t.Errorf("%T has %s, %v, want %s", c.of, names, err, c.fields)
 		}
-		for f := range reflect.TypeOf(c.of).Fields() {
-			if strings.Contains(f.Tag.Get("json"), "omit") {
+		for _, f := range reflect.VisibleFields(reflect.TypeOf(c.of)) {
+			if outer := reflect.TypeOf(c.of).Field(f.Index[0]); outer.Tag.Get("json") == "-" {
+				continue
+			}
+			if strings.Contains(cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")), "omit") {
 				t.Errorf("%T.%s may be there or not", c.of, f.Name)
 			}
 		}

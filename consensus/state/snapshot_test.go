@@ -123,7 +123,7 @@ func FuzzRead(f *testing.F) {
 		}
 		obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 		for _, h := range s.Hosts() {
-			obs.Hosts[h.Name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, PortMin: 1, PortMax: 9, CPU: 1, Memory: 1}
+			obs.Hosts[h.Name] = HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, PortMin: 1, PortMax: 9, CPU: 1, Memory: 1}}
 		}
 		planner.Status(s, obs)
 	})

@@ -53,11 +53,11 @@ type TransferOrder struct {
 
 // TransferObs is the progress of a Transfer, as the receiving host reports it.
 type TransferObs struct {
-	Synced bool   // one full sync pass has finished, so the copy may be stopped
-	Done   bool   // a full sync pass that began after the copy stopped has finished and is durable
-	Bytes  int64  // copied so far
-	Total  int64  // total number of bytes to copy
-	Why    string // why the transfer is stalled
+	Synced bool   `json:"synced"`        // one full sync pass has finished, so the copy may be stopped
+	Done   bool   `json:"done"`          // a full sync pass that began after the copy stopped has finished and is durable
+	Bytes  int64  `json:"bytes"`         // copied so far
+	Total  int64  `json:"total"`         // total number of bytes to copy
+	Why    string `json:"why,omitempty"` // why the transfer is stalled
 }
 
 // DataRelocation accompanies a placement that changes where a copy's data is, after a move or a restore. The Transfer field is the

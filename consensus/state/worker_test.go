@@ -82,8 +82,9 @@ func TestWorkerReportsAreRestrictedToTheirOwnHost(t *testing.T) {
 	w.Must(place(w, "other", 0, "h1"))
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "former"}})
 	said := HostObs{
-		Labels: map[string]string{LabelWorker: "false"}, Copies: map[CopyKey]CopyObs{{App: "own"}: {}, {App: "former"}: {}, {App: "other"}: {}},
-		Ingress: true, OwnsAddress: true, Trials: map[string]TrialObs{"other": {}}, Wants: []string{"192.0.2.1"},
+		HostFacts: HostFacts{Labels: map[string]string{LabelWorker: "false"}},
+		Copies:    map[CopyKey]CopyObs{{App: "own"}: {}, {App: "former"}: {}, {App: "other"}: {}}, Ingress: true, OwnsAddress: true, Trials: map[string]TrialObs{"other": {}},
+		ReflexFacts: ReflexFacts{Wants: []string{"192.0.2.1"}},
 	}
 	obs := Observations{Hosts: map[string]HostObs{"h1": said, "w1": said}}
 	SanitizeWorkerReports(w.State, obs)

@@ -17,8 +17,8 @@ func TestBackupTargetChangesAndMissingResticCauseWarnings(t *testing.T) {
 		return intent.Intents{BackupTargets: []intent.BackupTarget{{Name: name, Repository: repository, Password: password}}}
 	}
 	w.Must(state.Command{PutIntents: &state.PutIntents{Intents: target("old", "b2:x", "pw")}})
-	all := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, Restic: true}}}
-	some := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, Restic: true}, "h2": {Reported: true}}}
+	all := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, DataFacts: state.DataFacts{Restic: true}}}}
+	some := state.Observations{Hosts: map[string]state.HostObs{"h1": {Reported: true, DataFacts: state.DataFacts{Restic: true}}, "h2": {Reported: true}}}
 	saved := intent.Intents{Apps: []intent.App{{Volumes: map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "old"}}}}}}
 	const keep, old = "outside the mesh", "restic key add"
 	for what, c := range map[string]struct{ got, want []string }{

@@ -122,11 +122,13 @@ func (m *Manager) notifyChanged() {
 func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyReport {
 	rep := CopyReport{
 		CopyObs: state.CopyObs{
-			Version: s.version, Generation: s.st.Generation,
-			State: topology.CopyState(s.st.State), Ready: s.st.Ready,
-			Failed: s.st.Failed, SlowStart: s.st.SlowStart, Done: s.st.Completed, Why: s.st.Why, Restarts: max(s.st.Starts-1, 0),
-			GaveUp: s.st.GaveUp, Spared: s.st.Spared, BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
-			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: state.SelectionOf(s.st.Selected...),
+			CopyFacts: state.CopyFacts{
+				Version: s.version, Generation: s.st.Generation, State: topology.CopyState(s.st.State), Ready: s.st.Ready,
+				Failed: s.st.Failed, SlowStart: s.st.SlowStart, Done: s.st.Completed, Why: s.st.Why, Restarts: max(s.st.Starts-1, 0),
+				GaveUp: s.st.GaveUp, Spared: s.st.Spared, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
+				OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: state.SelectionOf(s.st.Selected...),
+			},
+			BestReady: s.bestReady,
 		},
 		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects,
 		Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,

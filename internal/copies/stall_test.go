@@ -31,7 +31,7 @@ func TestStuckRunnerStatusIsNotTrusted(t *testing.T) {
 		for _, event := range c.events {
 			event(&age)
 		}
-		rep := CopyReport{CopyObs: state.CopyObs{State: topology.CopyRunning, Ready: true, Pid: 7}}
+		rep := CopyReport{CopyObs: state.CopyObs{CopyFacts: state.CopyFacts{State: topology.CopyRunning, Ready: true, Pid: 7}}}
 		age.markNotReadyIfStale(&rep, time.Now().Add(c.after))
 		if rep.Why != c.why || rep.Ready != (c.why == "") || (rep.Pid == 0) != (c.why == reasonRestartStalled) {
 			t.Errorf("%s: %+v", name, rep)

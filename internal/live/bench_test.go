@@ -56,7 +56,10 @@ func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
 	for n := range hosts {
 		name := fmt.Sprintf("h%04d", n)
 		w.Enrol(name)
-		obs.Hosts[name] = state.HostObs{Alive: true, Reported: true, Labels: map[string]string{"zone": fmt.Sprint(n % 3), "rack": fmt.Sprint(n % 40)}}
+		obs.Hosts[name] = state.HostObs{
+			Alive: true, Reported: true,
+			HostFacts: state.HostFacts{Labels: map[string]string{"zone": fmt.Sprint(n % 3), "rack": fmt.Sprint(n % 40)}},
+		}
 		place.Put = append(place.Put, state.Placement{App: "web", N: n, Host: name, Version: web.Version()})
 	}
 	for some := range slices.Chunk(place.Put, 100) {

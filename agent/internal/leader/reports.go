@@ -217,7 +217,7 @@ func (hr *HostReports) silence(r receivedReport, now time.Time) time.Duration {
 func sameReport(a, b peerapi.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
-		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
+		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Checkpoints, b.Checkpoints) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) &&
 		slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
@@ -472,8 +472,12 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 
 	age := now.Sub(r.receivedAt)
 	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.interval, hr.heartbeat), ho.DownFor)
-	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
-	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, unreachedHosts(r.Report)
+	ho.HostFacts, ho.DataFacts, ho.ReflexFacts = r.HostFacts, r.DataFacts, r.ReflexFacts
+	// The leader repeats these facts in its answers and in the log, so a host must not choose their size.
+	ho.Disk, ho.ImageArch = clip.Text(r.Disk), clip.Text(r.ImageArch)
+	ho.Kept, ho.Wants = r.Kept[:min(len(r.Kept), state.MaxKept)], r.Wants[:min(len(r.Wants), state.MaxAddresses)]
+
+	ho.OwnLabels, ho.Paths, ho.Misses = r.Labels, r.paths, unreachedHosts(r.Report)
 	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
 		if st := r.Stored[i]; st.Bytes >= state.MuchData || st.More || st.Scratch > 0 || st.File != "" {
 			ho.Undeclared = append(ho.Undeclared, st.App)
@@ -481,13 +485,8 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 	}
 
 	ho.Files = copiesWithFiles(r.Report, ho.LevelsBehind)
-	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
-	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
-	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
-	ho.Arch, ho.Emulates = cmp.Or(ho.Arch, ho.ImageArch), r.Emulates // an earlier release has no tag for it
-	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
-	ho.Checkpoints, ho.Paths, ho.Inodes = r.Data, r.paths, r.Inodes
-	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), state.MaxKept)], r.Free
+	ho.NoImages = r.ImageArch == ""
+	ho.Arch = cmp.Or(ho.Arch, ho.ImageArch) // an earlier release has no tag for it
 	// The mesh level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
 	// volumes, so that reveals level 0.
 	if m.Name == "" && !r.Volumes {
@@ -502,14 +501,14 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 	} else {
 		ho.NoNetwork = state.NoNetwork(state.Clip(r.Services.Link.Why))
 	}
-	ho.Wants = r.Wants[:min(len(r.Wants), state.MaxAddresses)]
 	ho.OwnsAddress = r.Address != nil && r.Address.Own
 
 	for _, t := range r.Transfers {
 		if ho.Transfers == nil {
 			ho.Transfers = make(map[uint64]state.TransferObs)
 		}
-		ho.Transfers[t.ID] = state.TransferObs{Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: state.Clip(t.Why)}
+		t.Why = state.Clip(t.Why)
+		ho.Transfers[t.ID] = t.TransferObs
 	}
 	for _, m := range r.Mirrors {
 		if ho.Mirrors == nil {

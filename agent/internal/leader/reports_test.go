@@ -129,7 +129,7 @@ func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 		{topology.CopyRunning, 3 * time.Minute},
 	} {
 		now = now.Add(time.Minute)
-		unready = UnreadySince(unready, peerapi.Report{Copies: []peerapi.CopyReport{{ID: "web/0", Generation: 1, State: step.state}}}, now)
+		unready = UnreadySince(unready, peerapi.Report{Copies: []peerapi.CopyReport{{ID: "web/0", CopyFacts: state.CopyFacts{Generation: 1, State: step.state}}}}, now)
 		if got := now.Sub(unready["web/0"].Since); got != step.want {
 			t.Errorf("report %d: unready for %s, want %s", i, got, step.want)
 		}
@@ -189,7 +189,7 @@ func TestOverloadedHostGetsALongerHeartbeatInterval(t *testing.T) {
 
 func TestDeltaReportRequiresItsBaseReport(t *testing.T) {
 	o, now := newHostReports(paceOf(5)), time.Now()
-	o.store(peerapi.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
+	o.store(peerapi.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, HostFacts: state.HostFacts{Disk: "full"}}, now)
 	o.beginTerm(now) // a report from before stays a base
 	good := peerapi.ReportChanges{Host: "h1", Boot: "b", Base: 7, Seq: 8}
 	if r, ok := o.Complete(good, "1", 100); !ok || r.Seq != 8 || r.Disk != "full" {

@@ -65,7 +65,7 @@ func TestQuorumRecoveryPlanNamesMovedAndStrandedCopies(t *testing.T) {
 	w.Enrol("kept", "lost")
 	obs := state.Observations{Settled: true, Hosts: map[string]state.HostObs{}}
 	for _, name := range []string{"kept", "lost"} {
-		obs.Hosts[name] = state.HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30}
+		obs.Hosts[name] = state.HostObs{Alive: true, Reported: true, HostFacts: state.HostFacts{CPU: 4, Memory: 8 << 30}}
 	}
 	app := func(name string, volumes map[string]intent.Volume) intent.App {
 		return statetest.NewApp(name, 1, func(a *intent.App) { a.Place.Host, a.Volumes = "lost", volumes })

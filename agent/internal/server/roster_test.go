@@ -23,7 +23,7 @@ func TestFloatingIPIsListedOnlyForTheHostThatHoldsIt(t *testing.T) {
 		{"silent holder", "h1", nil, false, 1},
 		{"candidate", "h2", []string{addr}, true, 0},
 	} {
-		if got := floatingAddressesAt(c.host, held, peerapi.Report{Wants: c.wants}, c.fresh); len(got) != c.shown {
+		if got := floatingAddressesAt(c.host, held, peerapi.Report{ReflexFacts: state.ReflexFacts{Wants: c.wants}}, c.fresh); len(got) != c.shown {
 			t.Errorf("%s: %+v", c.name, got)
 		}
 	}

@@ -13,8 +13,8 @@ func TestHostLabelsSurviveALeaderChange(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	paris, reads := map[string]string{"site": "paris"}, []intent.Read{{Topic: intent.TopicLabel, Name: "site"}}
-	d.obs.Hosts["h1"] = state.HostObs{Reported: true, Labels: paris}
-	d.obs.Hosts["h3"] = state.HostObs{Reported: true, Labels: map[string]string{"site": strings.Repeat("x", maxLabelBytes)}}
+	d.obs.Hosts["h1"] = state.HostObs{Reported: true, HostFacts: state.HostFacts{Labels: paris}}
+	d.obs.Hosts["h3"] = state.HostObs{Reported: true, HostFacts: state.HostFacts{Labels: map[string]string{"site": strings.Repeat("x", maxLabelBytes)}}}
 	if c, ok := ChangedLabels(d.State, d.obs, []intent.Read{{Topic: intent.TopicHosts}}); ok {
 		t.Errorf("no label is read, and the command is %+v", c)
 	}

@@ -19,7 +19,7 @@ func TestLiveProgramSeesHostStatesAndOnlyPermittedApps(t *testing.T) {
 	d.Enrol("h4")
 	d.Put(app("mine", 2), app("other", 1))
 	d.Must(state.Command{SetDrain: &state.SetDrain{Host: "h2", Drain: topology.DrainDraining}})
-	d.obs.Hosts["h3"] = state.HostObs{Reported: true, ReportAge: time.Minute, Labels: map[string]string{"gpu": "a"}}
+	d.obs.Hosts["h3"] = state.HostObs{Reported: true, ReportAge: time.Minute, HostFacts: state.HostFacts{Labels: map[string]string{"gpu": "a"}}}
 	d.obs.Hosts["h4"] = state.HostObs{Alive: true, Joining: true}
 	view := BuildMeshView(MeshViewInputs{
 		State: d.State, Obs: d.obs, Vitals: func(string) *intent.Vitals { return nil },

@@ -78,7 +78,7 @@ func (r *rig) enrol(hosts ...string) {
 func (r *rig) ready(host string, n, pid int) {
 	p := state.Placement{App: "queue", N: n, Host: host, Version: r.world.App("queue").Version, Ports: map[string]int{"http": 20000 + n}}
 	r.world.Must(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{p}}})
-	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = state.CopyObs{Ready: true, Pid: pid}
+	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = state.CopyObs{CopyFacts: state.CopyFacts{Ready: true, Pid: pid}}
 }
 
 func (r *rig) copy(host string, n int, c peerapi.CopySamples) {

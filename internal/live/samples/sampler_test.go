@@ -47,7 +47,7 @@ func sample(t *testing.T, ports []int, names ...string) (texts []string) {
 	var reports []copies.CopyReport
 	var assigned state.HostAssignments
 	for _, id := range []workload.CopyID{{App: "other"}, {App: "queue"}, {App: "queue", N: 1}} {
-		r := copies.CopyReport{ID: id, CopyObs: state.CopyObs{Ready: id.N == 0}, Ports: map[string]int{"unscraped": 0}}
+		r := copies.CopyReport{ID: id, CopyObs: state.CopyObs{CopyFacts: state.CopyFacts{Ready: id.N == 0}}, Ports: map[string]int{"unscraped": 0}}
 		spec := intent.App{Ports: map[string]intent.Port{"unscraped": {}}}
 		for i, port := range ports {
 			r.Ports[fmt.Sprint("p", i)], spec.Ports[fmt.Sprint("p", i)] = port, intent.Port{Scrape: "/metrics"}

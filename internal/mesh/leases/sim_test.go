@@ -295,13 +295,15 @@ func (s *sim) observe() state.Observations {
 	for _, h := range s.hosts {
 		o := state.HostObs{
 			Alive: s.now-h.seen < 1500*time.Millisecond, Reported: h.report != nil, ReportAge: s.now - h.reported,
-			CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9, Copies: map[topology.CopyKey]state.CopyObs{},
+			HostFacts: state.HostFacts{CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9},
+			Copies:    map[topology.CopyKey]state.CopyObs{},
 		}
 		if r := h.report; r != nil {
-			o.Boot, o.Slice = r.boot, r.slice
+			o.Kernel, o.SliceIndex = r.boot, r.slice
 			if c := r.runs; c != nil {
 				o.Copies[topology.CopyKey{App: "db"}] = state.CopyObs{
-					Version: s.version(), Generation: c.generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Minute,
+					CopyFacts: state.CopyFacts{Version: s.version(), Generation: c.generation, State: topology.CopyRunning, Ready: true},
+					ReadyFor:  time.Minute,
 				}
 			}
 			if l := obs.Leases["db"]; r.ended != 0 && r.ended >= l.Token {

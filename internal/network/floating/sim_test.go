@@ -314,10 +314,10 @@ func (s *sim) observe() state.Observations {
 	for _, h := range s.hosts {
 		o := state.HostObs{
 			Alive: s.now-h.seen < 2500*time.Millisecond, Reported: h.report != nil, ReportAge: s.now - h.reported,
-			CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9,
+			HostFacts: state.HostFacts{CPU: 4, Memory: 1 << 30, PortMin: 1, PortMax: 9},
 		}
 		if r := h.report; r != nil {
-			o.Boot, o.Slice, o.Wants = r.boot, r.slice, r.wants
+			o.Kernel, o.SliceIndex, o.Wants = r.boot, r.slice, r.wants
 			if ok && l.Host == h.name && slices.Contains(r.ended, state.LeaseRef{App: l.App, Token: l.Token}) {
 				e := obs.Leases[l.App]
 				e.Ended = true

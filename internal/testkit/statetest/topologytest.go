@@ -44,7 +44,7 @@ func PortConflict(s *state.State, obs state.Observations, c state.Command) strin
 		for _, m := range s.Orphans() {
 			o := obs.Hosts[p.Host]
 			seen, known := o.Copies[m.Key()]
-			gone := o.Reported && o.Slice >= m.Index && (!known || seen.IsStopped())
+			gone := o.Reported && o.SliceIndex >= m.Index && (!known || seen.IsStopped())
 			if m.Host != p.Host || m.Key() == p.Key() || gone {
 				continue
 			}

@@ -38,7 +38,7 @@ var allowedFields = map[string]string{
 	"state.BackupOrder":     "Volumes",
 	"topology.CopyData":     "Copy Host OlderHost",
 	"topology.CopyKey":      "App",
-	"state.CopyObs":         "Version State SmokeEnd",
+	"state.CopyFacts":       "Version State SmokeEnd",
 	"topology.CopyStatus":   "ID Host Addr Version State Role WaitsFor Selected",
 	"state.Data":            "Origin",
 	"topology.GroupStatus":  "Apps Host To Starting",

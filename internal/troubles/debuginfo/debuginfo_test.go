@@ -49,7 +49,7 @@ func TestEveryFieldOnTheBugReportAllowListExists(t *testing.T) {
 			continue
 		}
 		for field := range strings.FieldsSeq(fields) {
-			if _, ok := types[name].FieldByName(field); !ok {
+			if f, ok := types[name].FieldByName(field); !ok || len(f.Index) > 1 { // an embedded struct has its own entry
 				t.Errorf("%s has no field %s", name, field)
 			}
 		}

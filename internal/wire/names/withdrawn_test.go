@@ -34,7 +34,9 @@ func TestBackendReturnsIfItIsNotStoppedAfterDraining(t *testing.T) {
 	m, web, begun := newMesh(t), key("web", 0), time.Unix(0, 0)
 	m.declare("web", nil, "h1")
 	p, _ := m.state.Placement(web)
-	obs := state.Observations{Hosts: map[string]state.HostObs{"h1": {Copies: map[topology.CopyKey]state.CopyObs{web: {Generation: p.Generation}}}}}
+	obs := state.Observations{Hosts: map[string]state.HostObs{"h1": {Copies: map[topology.CopyKey]state.CopyObs{web: {
+		CopyFacts: state.CopyFacts{Generation: p.Generation},
+	}}}}}
 	w := CopiesOutOfRotation{}.Next([]topology.CopyKey{web}, m.state, obs, begun)
 	m.declare("web", func(a *intent.App) { a.Run.Command = []string{"next"} }, "h1")
 	p, _ = m.state.Placement(web)

@@ -2,7 +2,6 @@ package peerapi
 
 import (
 	"encoding/json"
-	"net/netip"
 	"reflect"
 	"testing"
 	"time"
@@ -10,35 +9,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
-// fullObs returns a status in which every field has a distinct value other than zero.
-func fullObs(t *testing.T) (o state.CopyObs) {
-	t.Helper()
-	v := reflect.ValueOf(&o).Elem()
-	for i := range v.NumField() {
-		n := int64(i+1) * int64(time.Millisecond)
-		switch f := v.Field(i); {
-		case f.CanInt():
-			f.SetInt(n)
-		case f.CanUint():
-			f.SetUint(uint64(n))
-		case f.Kind() == reflect.String:
-			f.SetString(v.Type().Field(i).Name)
-		case f.Kind() == reflect.Bool:
-			f.SetBool(true)
-		case f.Type() == reflect.TypeFor[time.Time]():
-			f.Set(reflect.ValueOf(time.Unix(n, 0).UTC()))
-		case f.Type() == reflect.TypeFor[netip.Addr]():
-			f.Set(reflect.ValueOf(netip.AddrFrom4([4]byte{10, 198, 0, byte(i)})))
-		default:
-			t.Fatalf("add a case for fields of type %s", f.Type())
-		}
-	}
-	o.BestReady = time.Hour // at least ReadyFor
-	return o
-}
-
 func TestCopyReportCarriesEveryField(t *testing.T) {
-	want := fullObs(t)
+	want := filled[state.CopyObs]()
+	for _, d := range []*time.Duration{&want.ReadyFor, &want.UnreadyFor, &want.Age, &want.LapsedAfter} {
+		*d *= time.Millisecond
+	}
+	want.BestReady = time.Hour // at least ReadyFor
 	wire, err := json.Marshal(NewCopyReport("web/1", want))
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +37,7 @@ func TestCopyReportCarriesEveryField(t *testing.T) {
 }
 
 func TestDurationsInACopyReportGrowWithItsAge(t *testing.T) {
-	rep := CopyReport{Ready: true, ReadyMS: 1000, BestMS: 2000, AgeMS: 3000}
+	rep := CopyReport{CopyFacts: state.CopyFacts{Ready: true}, ReadyMS: 1000, BestMS: 2000, AgeMS: 3000}
 	if o := rep.Obs(5 * time.Second); o.ReadyFor != 6*time.Second || o.BestReady != 6*time.Second || o.Age != 8*time.Second {
 		t.Errorf("ready: %+v", o)
 	}

@@ -29,7 +29,11 @@ type modelHost struct {
 
 func (h *modelHost) report() Report {
 	h.seq++
-	r := Report{Host: "h1", HostID: "id", Boot: "b", Seq: h.seq, Clock: h.now.UnixMilli(), Disk: h.note, Services: &ServicesReport{Mode: api.ServicesKernel}}
+	r := Report{
+		Host: "h1", HostID: "id", Boot: "b", Seq: h.seq, Clock: h.now.UnixMilli(),
+		HostFacts: state.HostFacts{Disk: h.note},
+		Services:  &ServicesReport{Mode: api.ServicesKernel},
+	}
 	for n, born := range h.born {
 		if born.IsZero() {
 			continue

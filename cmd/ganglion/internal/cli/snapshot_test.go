@@ -37,9 +37,10 @@ func testBackup(t *testing.T) state.Backup {
 		apply(state.Command{Place: &state.UpdatePlacements{Put: []state.Placement{{App: "web", N: i, Host: host, Version: app.Version()}}}})
 		p, _ := s.Placement(topology.CopyKey{App: "web", N: i})
 		seen.Hosts[host] = state.HostObs{
-			Alive: true, Reported: true, CPU: 2, Memory: 2 << 30, PortMin: 20000, PortMax: 20009,
+			Alive: true, Reported: true,
+			HostFacts: state.HostFacts{CPU: 2, Memory: 2 << 30, PortMin: 20000, PortMax: 20009},
 			Copies: map[topology.CopyKey]state.CopyObs{
-				p.Key(): {Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Hour, Age: time.Hour},
+				p.Key(): {CopyFacts: state.CopyFacts{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true}, ReadyFor: time.Hour, Age: time.Hour},
 			},
 		}
 	}
