@@ -271,8 +271,6 @@ var endpoints = []struct {
 	{"POST /v1/duplicate", "", peerapi.Duplicate{Host: "h2"}, "host handed-on-agent"},
 	{"POST /v1/lease", "", peerapi.LeaseRequest{Host: "h2"}, "host"},
 	{"POST /v1/permit", "", peerapi.PermitRequest{Action: peerapi.ActRequest{Host: "h2"}}, "host"},
-	{"POST /v1/loan", "", peerapi.LoanRequest{Host: "h2"}, "host"},
-	{"POST /v1/act", "", peerapi.ActRequest{Host: "h2"}, "host"},
 	{"GET /v1/slice", "/v1/slice?host=h2&era=0&index=0", nil, "host"},
 	{"POST /v1/voter", "", peerapi.VoterRequest{Term: math.MaxUint64}, ""}, // only with a voter's seal
 }

@@ -12,22 +12,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
-// TestActionWithoutABudgetTokenIsRefused: a reflex's request without a token of the action budget (S7) is refused,
-// and is not treated as an operator's command.
+// A reflex's action needs a token of the action budget (S7), and is not treated as an operator's command.
 func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
-	for _, op := range []string{"drain_self", "evict"} {
-		waittest.For(t, op+" to be refused", func() error { // once there is a leader
-			err := h.agent.member.Load().leader.Act(t.Context(), peerapi.ActRequest{Host: "h1", Op: op, App: "web", Rule: "r", Why: "test"}, "key")
-			if api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "no token") {
-				return fmt.Errorf("it says %v", err)
-			}
-			return nil
-		})
+	m := h.agent.member.Load()
+	ask := func(key string, a peerapi.ActRequest) (peerapi.Permit, error) {
+		a.Host, a.Rule, a.Why = "h1", "r", "test"
+		return m.leader.Permit(t.Context(), peerapi.PermitRequest{Action: a, Boot: "boot", Key: key})
 	}
-	req := peerapi.ActRequest{Host: "h1", Op: "evict", App: "web", Rule: "r", Why: "test", Loan: 1, Chain: "hot,Flee"}
-	if err := h.agent.member.Load().leader.Act(t.Context(), req, "other"); api.CodeOf(err) != api.CodeInvalid ||
+	waittest.For(t, "the only token to be granted", func() error { // once there is a leader
+		permit, err := ask("1", peerapi.ActRequest{Op: peerapi.ActNote})
+		if err != nil || permit.Denied != "" || permit.ValidMS != state.BudgetTokenLifetime.Milliseconds() {
+			return fmt.Errorf("%+v, %v", permit, err)
+		}
+		return nil
+	})
+
+	permit, err := ask("2", peerapi.ActRequest{Op: "drain_self"})
+	if host, _ := m.raft.Node().State().Host("h1"); err != nil || !strings.Contains(permit.Denied, "1 of 1") || host.Drain != topology.DrainNone {
+		t.Errorf("drain without a token: %+v, %v; the host is %+v", permit, err, host)
+	}
+	if _, err := ask("3", peerapi.ActRequest{Op: "evict", App: "web", Chain: "hot,Flee"}); api.CodeOf(err) != api.CodeInvalid ||
 		!strings.Contains(err.Error(), "is not the name of a rule") {
 		t.Errorf("a chain of what are no rules: %v", err)
 	}

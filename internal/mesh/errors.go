@@ -44,3 +44,12 @@ func Rejection(r *topology.Rejected) error {
 	}
 	return e
 }
+
+// Refused reports whether err is a final answer, after which nothing was changed.
+func Refused(err error) bool {
+	switch api.CodeOf(APIError(err)) {
+	case api.CodeRejected, api.CodeNotFound, api.CodeInvalid, api.CodeDenied:
+		return true
+	}
+	return false
+}

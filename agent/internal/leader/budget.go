@@ -40,32 +40,20 @@ func (b *actionBudget) expiredTokenGrants(state *state.State) []uint64 {
 	return b.grants.ExpiredGrants(state.ActionBudgetGrants(), now)
 }
 
-// grantTokens handles a host's request for rate-limit tokens, which it needs for mesh-wide automatic actions. It first records
-// how much of its earlier grants the host has used. Then it grants the new tokens, if enough are available.
-func (b *actionBudget) grantTokens(ctx context.Context, req peerapi.LoanRequest) (resp peerapi.LoanResponse, err error) {
+// grantToken commits a grant of one token to the requesting host, and returns the grant's ID. A repeated request gets the
+// same grant. If the budget has no free token, denied says so.
+func (b *actionBudget) grantToken(ctx context.Context, req peerapi.PermitRequest) (grant uint64, denied string, err error) {
 	node := b.raft.Node()
 	if node == nil {
-		return resp, &consensus.NotLeaderError{}
-	}
-
-	for _, s := range req.Settled {
-		if _, err := node.Apply(ctx, state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
-			return resp, err
-		}
+		return 0, "", &consensus.NotLeaderError{}
 	}
 
 	st := node.State()
-	if resp.Hosts = len(st.Hosts()); req.Tokens == 0 {
-		return resp, nil
-	}
-
 	cmd := state.Command{
+		RequestID: "loan/" + req.Action.Host + "/" + req.Key,
 		Lend: &state.GrantActionBudget{
-			Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: state.BudgetTokenLifetime, Returned: b.expiredTokenGrants(st),
+			Host: req.Action.Host, Boot: req.Boot, Tokens: 1, Time: state.BudgetTokenLifetime, Returned: b.expiredTokenGrants(st),
 		},
-	}
-	if req.Key != "" {
-		cmd.RequestID = "loan/" + req.Host + "/" + req.Key
 	}
 	// Try the command on the local state first, and commit it only if it succeeds. Otherwise many hosts asking for tokens at
 	// once would fill the Raft log with refused requests.
@@ -76,14 +64,19 @@ func (b *actionBudget) grantTokens(ctx context.Context, req peerapi.LoanRequest)
 
 	switch {
 	case err != nil:
-		return resp, err
+		return 0, "", err
 	case res.Err != nil && res.Err.Kind == topology.RejectLimit:
-		budget := state.MaxActionsPerWindow(resp.Hosts)
-		resp.Why = fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, state.BudgetWindow)
+		budget := state.MaxActionsPerWindow(len(st.Hosts()))
+		return 0, fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, state.BudgetWindow), nil
 	case res.Err != nil:
-		return resp, mesh.Rejection(res.Err)
-	default:
-		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, state.BudgetTokenLifetime.Milliseconds()
+		return 0, "", mesh.Rejection(res.Err)
 	}
-	return resp, nil
+	return res.Loan, "", nil
+}
+
+// returnToken closes a grant whose token is unspent. If that fails, the token is freed when the grant expires.
+func (b *actionBudget) returnToken(ctx context.Context, host string, grant uint64) {
+	if node := b.raft.Node(); node != nil {
+		_, _ = node.Apply(ctx, state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: grant, Host: host}})
+	}
 }

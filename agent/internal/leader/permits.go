@@ -1,10 +1,8 @@
 package leader
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -40,51 +38,37 @@ func (l *Leader) Permit(ctx context.Context, req peerapi.PermitRequest) (peerapi
 	if err := l.checkAction(state, req.Action); err != nil {
 		return peerapi.Permit{}, err
 	}
-	permit, err := mesh.PermitWithinBudget(req,
-		func(r peerapi.LoanRequest) (peerapi.LoanResponse, error) { return l.budget.grantTokens(ctx, r) },
-		func(a peerapi.ActRequest, key string) error { return l.commitAction(ctx, a, key) })
-	if api.CodeOf(err) == api.CodeNotFound { // hosts would read "not found" as a leader that lacks this API route
+	permit, err := l.permitWithinBudget(ctx, req)
+	if api.CodeOf(err) == api.CodeNotFound { // a host of release 0.6 would read "not found" as a leader that lacks this API route
 		err = api.Errorf(api.CodeRejected, "%v", err)
 	}
+	permit.Hosts = hosts
 	return permit, err
 }
 
-// Lend grants a host rate-limit tokens for automatic actions. It exists for agents of the first release, which request a
-// token and commit the action in two separate calls. Newer agents use Permit.
-func (l *Leader) Lend(ctx context.Context, req peerapi.LoanRequest) (peerapi.LoanResponse, error) {
-	st, denied, err := l.checkMeshAllowsActions(ctx)
-	if err != nil {
-		return peerapi.LoanResponse{}, err
+// permitWithinBudget takes a token from the action budget, and commits the action. If the log refuses the action, the
+// token returns to the budget.
+func (l *Leader) permitWithinBudget(ctx context.Context, req peerapi.PermitRequest) (peerapi.Permit, error) {
+	a := req.Action
+	grant, denied, err := l.budget.grantToken(ctx, req)
+	if err != nil || denied != "" {
+		return peerapi.Permit{Denied: denied}, err
 	}
-	inForce := func(r state.RuleRef) bool { return st.WhyRuleMayNotAct(r, req.Host) == "" }
-	if denied == "" && len(req.For) > 0 && !slices.ContainsFunc(req.For, inForce) {
-		denied = st.WhyRuleMayNotAct(req.For[0], req.Host)
-	}
-	if denied != "" {
-		req.Tokens = 0 // grant no new tokens, but still record which earlier ones the host has used
-	}
-	resp, err := l.budget.grantTokens(ctx, req)
-	resp.Why = cmp.Or(denied, resp.Why)
-	return resp, err
-}
 
-// Act commits an automatic action, such as a drain or an eviction, for a host that already holds a rate-limit token for it.
-// It exists for agents of the first release. Newer agents use Permit, which also grants the token.
-func (l *Leader) Act(ctx context.Context, a peerapi.ActRequest, idempotencyKey string) error {
-	state, denied, err := l.checkMeshAllowsActions(ctx)
-	switch {
-	case err != nil:
-		return err
-	case denied != "":
-		return refusalError(api.CodeRejected, a, denied)
-	// Loan is the ID of the rate-limit grant. Without it, the command would pass for an operator's and bypass the limit.
-	case a.Loan == 0:
-		return refusalError(api.CodeInvalid, a, "no token of the budget pays for it")
+	permit := peerapi.Permit{ValidMS: state.BudgetTokenLifetime.Milliseconds()}
+	// An action that the host performs itself normally needs no Raft entry. The exception is a rule in a staged rollout,
+	// where the log must show whether the action came before the rollout ended.
+	if a.Op == peerapi.ActNote && a.Stage == 0 {
+		return permit, nil
 	}
-	if err := l.checkAction(state, a); err != nil {
-		return err
+
+	if err = l.commitAction(ctx, req, grant); err == nil {
+		return permit, nil
 	}
-	return l.commitAction(ctx, a, idempotencyKey)
+	if mesh.Refused(err) {
+		l.budget.returnToken(ctx, a.Host, grant)
+	}
+	return peerapi.Permit{}, err
 }
 
 // checkMeshAllowsActions returns the current state, and why no mesh-wide action is permitted now, or "".
@@ -114,7 +98,7 @@ func (l *Leader) checkAction(st *state.State, a peerapi.ActRequest) error {
 		return refusalError(api.CodeRejected, a, why)
 	}
 
-	cmd, err := actionCommand(a)
+	cmd, err := actionCommand(a, 0)
 	if cmd.Evict == nil {
 		return err
 	}
@@ -131,16 +115,17 @@ func (l *Leader) checkAction(st *state.State, a peerapi.ActRequest) error {
 
 // commitAction writes an automatic action to the Raft log. A retry with the same idempotency key has no further effect. The
 // state machine also ensures that no rate-limit token is spent twice.
-func (l *Leader) commitAction(ctx context.Context, a peerapi.ActRequest, idempotencyKey string) error {
+func (l *Leader) commitAction(ctx context.Context, req peerapi.PermitRequest, grant uint64) error {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {
 		return &consensus.NotLeaderError{}
 	}
-	cmd, err := actionCommand(a)
+	a := req.Action
+	cmd, err := actionCommand(a, grant)
 	if err != nil {
 		return err
 	}
-	cmd.RequestID, cmd.By = idempotencyKey, strings.ToValidUTF8(clip.Text(a.Why), "")
+	cmd.RequestID, cmd.By = "act/"+a.Host+"/"+req.Key, strings.ToValidUTF8(clip.Text(a.Why), "")
 	res, err := node.Apply(ctx, cmd)
 	if err == nil && res.Err != nil {
 		return mesh.Rejection(res.Err)
@@ -148,15 +133,16 @@ func (l *Leader) commitAction(ctx context.Context, a peerapi.ActRequest, idempot
 	return err
 }
 
-func actionCommand(a peerapi.ActRequest) (cmd state.Command, err error) {
+// actionCommand returns the Raft command of an action that spends the token of the given grant.
+func actionCommand(a peerapi.ActRequest, grant uint64) (cmd state.Command, err error) {
 	ref := state.RuleRef{Rule: a.Rule, Stage: a.Stage}
 	switch a.Op {
 	case "drain_self":
-		cmd.SetDrain = &state.SetDrain{Host: a.Host, Drain: topology.DrainDraining, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
+		cmd.SetDrain = &state.SetDrain{Host: a.Host, Drain: topology.DrainDraining, Loan: grant, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case "evict":
-		cmd.Evict = &state.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
+		cmd.Evict = &state.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: grant, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case peerapi.ActNote:
-		cmd.NoteAct = &state.RecordReflexAction{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
+		cmd.NoteAct = &state.RecordReflexAction{Host: a.Host, What: a.Why, Loan: grant, For: ref}
 	default:
 		err = refusalError(api.CodeInvalid, a, "the leader does not know this action")
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -183,7 +182,9 @@ func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedA
 			}
 		}
 		err := r.router.TryEachVoter(ctx, requestTimeout/3, func(ctx context.Context, addr string) (bool, error) {
-			return settled(requestPermit(ctx, r.connections.Client(addr), req))
+			var answer peerapi.Permit
+			err := r.connections.Client(addr).PostOnce(ctx, "/v1/permit", req.Key, req, &answer)
+			return settled(answer, err)
 		})
 		return err == nil || mesh.Refused(err), err
 	})
@@ -216,20 +217,6 @@ func errorFromPermitReply(action peerapi.ActRequest, permit peerapi.Permit, err 
 		return actionSkippedError{errPermitExpired}
 	}
 	return nil
-}
-
-// requestPermit asks one voter for the leader's permission to take an automatic action. If the voter or the leader is too
-// old to serve /v1/permit, it falls back to the earlier two-call protocol.
-func requestPermit(ctx context.Context, voter *wire.Client, req peerapi.PermitRequest) (permit peerapi.Permit, err error) {
-	if err = voter.PostOnce(ctx, "/v1/permit", req.Key, req, &permit); api.CodeOf(err) != api.CodeNotFound {
-		return permit, err
-	}
-	return mesh.PermitWithinBudget(req, func(r peerapi.LoanRequest) (loan peerapi.LoanResponse, err error) {
-		err = voter.Post(ctx, "/v1/loan", nil, r, &loan)
-		return loan, err
-	}, func(a peerapi.ActRequest, key string) error {
-		return voter.PostOnce(ctx, "/v1/act", key, a, nil)
-	})
 }
 
 // retryUntilFinalResult calls ask once a second until ask reports a final result, precheck fails or ctx ends. It returns the

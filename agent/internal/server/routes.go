@@ -183,8 +183,6 @@ func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("POST /v1/duplicate", asAgent, dispatch.onThisHost(agents.postDuplicateName))
 	s.mux.HandleFunc("POST /v1/lease", asAgent, dispatch.atLeader(agents.postLeaseRenewal))
 	s.mux.HandleFunc("POST /v1/permit", asAgent, dispatch.atLeader(agents.postActionPermission))
-	s.mux.HandleFunc("POST /v1/loan", asAgent, dispatch.atLeader(agents.postLegacyTokenRequest))
-	s.mux.HandleFunc("POST /v1/act", asAgent, dispatch.atLeader(agents.postLegacyAction))
 	s.mux.HandleFunc("POST /v1/one-off-ends", asAgent, dispatch.atLeader(agents.postEndOneOff))
 	s.mux.HandleFunc("GET /v1/slice", asAgent, dispatch.onThisHost(withPacing(agents.getAssignments, overload.RunnableGoroutines)))
 	s.mux.HandleFunc("POST /v1/voter", asAgent, dispatch.onThisHost(agents.postStartOrStopRaft))

@@ -148,8 +148,6 @@ type AgentRequestHandler interface {
 	Report(peerapi.Report) peerapi.ReportAck
 	RenewLeases(ctx context.Context, req peerapi.LeaseRequest, hostID string) ([]state.LeaseRef, error)
 	Permit(context.Context, peerapi.PermitRequest) (peerapi.Permit, error)
-	Lend(context.Context, peerapi.LoanRequest) (peerapi.LoanResponse, error)
-	Act(ctx context.Context, req peerapi.ActRequest, key string) error
 }
 
 // Reflexes gives access to the self-healing rules that run on this host. Its methods return *api.Error values, which can be

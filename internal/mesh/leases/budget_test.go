@@ -7,13 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/leases"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -218,52 +215,48 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActionID) {
 		m.end(a, act, reflexes.Denied)
 		return
 	}
-	op := []string{peerapi.ActNote, "drain_self"}[m.rnd.IntN(2)]
-	req := peerapi.PermitRequest{Action: peerapi.ActRequest{Host: a.name, Op: op}, Boot: strconv.Itoa(a.boot)}
-	switch permit, err := mesh.PermitWithinBudget(req, m.lend, m.commit); {
-	case err != nil:
+	byLeader := m.rnd.IntN(2) == 1
+	grant, granted := m.lend(a)
+	switch {
+	case granted && byLeader && !m.commit(a, grant):
+		m.apply(state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: grant, Host: a.name}})
 		m.end(a, act, reflexes.NotDone)
-	case permit.Denied != "" || m.rnd.IntN(6) == 0:
+	case !granted || m.rnd.IntN(6) == 0:
 		m.end(a, act, reflexes.Denied)
-	case op == peerapi.ActNote:
+	case !byLeader:
 		delay := time.Duration(m.rnd.IntN(3)*(1+m.rnd.IntN(60))) * tick
-		a.waits = &answer{act, a.local(m.now) + time.Duration(permit.ValidMS)*time.Millisecond, m.now + delay}
+		a.waits = &answer{act, a.local(m.now) + state.BudgetTokenLifetime, m.now + delay}
 	default:
 		m.end(a, act, reflexes.Succeeded)
 	}
 }
 
 // lend is the leader's charge of the budget.
-func (m *budgetMesh) lend(req peerapi.LoanRequest) (peerapi.LoanResponse, error) {
-	for _, s := range req.Settled {
-		m.apply(state.Command{SettleLoan: &state.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}})
-	}
+func (m *budgetMesh) lend(a *actor) (grant uint64, granted bool) {
 	free := m.book.ExpiredGrants(m.state.ActionBudgetGrants(), m.leader.local(m.now))
 	if m.bug == hasty && m.rnd.IntN(24) == 0 {
 		for _, l := range m.state.ActionBudgetGrants() {
 			free = append(free, l.ID)
 		}
 	}
-	lend := state.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: state.BudgetTokenLifetime, Returned: free}
-	if res := m.apply(state.Command{Lend: &lend}); res.Err != nil {
-		return peerapi.LoanResponse{Why: res.Err.Error()}, nil
-	}
-	return peerapi.LoanResponse{ID: m.index, Tokens: 1, TimeMS: state.BudgetTokenLifetime.Milliseconds()}, nil
+	lend := state.GrantActionBudget{Host: a.name, Boot: strconv.Itoa(a.boot), Tokens: 1, Time: state.BudgetTokenLifetime, Returned: free}
+	res := m.apply(state.Command{Lend: &lend})
+	return m.index, res.Err == nil
 }
 
-// commit is an action that the leader performs.
-func (m *budgetMesh) commit(a peerapi.ActRequest, _ string) error {
+// commit is an action that the leader performs. It reports whether the log accepts the action.
+func (m *budgetMesh) commit(a *actor, grant uint64) bool {
 	refused := m.denies && m.rnd.IntN(4) == 0
 	if !refused || m.bug == costless {
 		m.acts = append(m.acts, m.now)
 	}
 	if refused {
-		return api.Errorf(api.CodeRejected, "refused")
+		return false
 	}
-	if res := m.apply(state.Command{NoteAct: &state.RecordReflexAction{Host: a.Host, What: a.Op, Loan: a.Loan}}); res.Err != nil {
+	if res := m.apply(state.Command{NoteAct: &state.RecordReflexAction{Host: a.name, What: "drain_self", Loan: grant}}); res.Err != nil {
 		m.broken = res.Err.Error()
 	}
-	return nil
+	return true
 }
 
 // receive begins an action whose permit has arrived in time.

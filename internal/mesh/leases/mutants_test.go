@@ -17,7 +17,6 @@ var seededBugs = []mutanttest.Bug{
 		Name: "a permit counts from when it is given", File: "internal/mesh/leases/budget_tokens.go",
 		Old: "addClockDriftMargin(state.BudgetWindow + grant.Time*10/9)", New: "state.BudgetWindow",
 	},
-	{Name: "no token is needed", File: "internal/mesh/permit.go", Old: "if grant.Tokens == 0 {", New: "if grant.Tokens < 0 {"},
 }
 
 func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {
