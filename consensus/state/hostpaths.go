@@ -19,9 +19,6 @@ import (
 // ends in ":ro" allows only read-only mounts.
 type HostPaths []string
 
-// MaxHostPaths is how many entries host_paths may have.
-const MaxHostPaths = hostconfig.MaxPaths
-
 const readOnlySuffix = ":ro"
 
 // SplitHostPath returns the parts of an entry of HostPaths.

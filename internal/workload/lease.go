@@ -16,15 +16,12 @@ type Lease struct {
 	// Deadline is when the lease expires and the copy is killed, as time since boot. The lease protocol allows a short
 	// margin after that for all its processes to die: the kill allowance (K).
 	Deadline time.Duration `json:"deadline"`
-	// Fence is how long before Deadline the stop signal is sent. It is the app's stop grace period, capped at MaxFence.
+	// Fence is how long before Deadline the stop signal is sent. It is the app's stop grace period, capped at the
+	// fence of the leader's lease. The full grace period applies only to requested stops.
 	Fence time.Duration `json:"fence"`
 	// Signal is the stop signal of the copy's StopRule.
 	Signal syscall.Signal `json:"signal"`
 }
-
-// MaxFence is the longest grace period that a copy gets when its lease expires. The full grace of its stop rule applies
-// only to requested stops.
-const MaxFence = 3 * time.Second
 
 // Live reports whether the lease has enough time left to start a copy; now is on CLOCK_BOOTTIME. With l.Fence or less left,
 // a new copy would be stopped at once.

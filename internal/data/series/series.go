@@ -115,11 +115,5 @@ func LeadingUpTo(list []api.Backup, last api.Backup) (line []api.Backup) {
 	return append(line, last)
 }
 
-// SeriesOf returns the backups in list that belong to the same series as the lineage l, that is, whose data has the same
-// origin.
-func SeriesOf(list []api.Backup, l topology.Lineage) []api.Backup {
-	return slices.DeleteFunc(slices.Clone(list), func(b api.Backup) bool { return b.Lineage.FirstBranchID() != l.FirstBranchID() })
-}
-
 // ClockSkew is how far the clock of a host may be ahead. A backup dated further in the future counts as misdated.
 const ClockSkew = 5 * time.Minute
