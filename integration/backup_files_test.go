@@ -31,15 +31,20 @@ func newSavingMesh(t testing.TB, hosts int) savingMesh {
 // start starts the first host, and declares the target together with apps.
 func (m savingMesh) start(apps ...string) *rig.Host {
 	h := m.Hosts[0]
-	restic, _ := exec.LookPath("restic")
-	m.Env = []string{"PATH=" + filepath.Dir(h.File("restic", restictest.Prompt(restic))) + ":" + os.Getenv("PATH")}
-	h.StartAgent()
+	m.startAgent(h)
 	h.Must("init", "--name", "test")
 	if out, err := commandOn(m.t.Context(), h, "sh", "-c", `echo "$0" | ganglion secret set restic-password`, restictest.Password).CombinedOutput(); err != nil {
 		m.t.Fatalf("%v\n%s", err, out)
 	}
 	h.Must("apply", h.File("target.hcl", fmt.Sprintf(lostTarget, m.repository)+strings.Join(apps, "")))
 	return h
+}
+
+// startAgent starts the agent of a host, with a restic at normal priority.
+func (m savingMesh) startAgent(h *rig.Host) {
+	restic, _ := exec.LookPath("restic")
+	m.Env = []string{"PATH=" + filepath.Dir(h.File("restic", restictest.Prompt(restic))) + ":" + os.Getenv("PATH")}
+	h.StartAgent()
 }
 
 // join adds the second host.

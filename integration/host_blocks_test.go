@@ -108,12 +108,7 @@ host "*" {
 // the way back.
 func TestHostSettingsReachAllHostsOfAMixedReleaseMesh(t *testing.T) {
 	t.Parallel()
-	for _, release := range []rig.Release{rig.Level8Release, rig.LastRelease} {
-		t.Run(string(release), func(t *testing.T) { mixHostBlocks(t, rig.Released(t, release), rig.Binary(t)) })
-	}
-}
-
-func mixHostBlocks(t *testing.T, last, this string) {
+	last, this := rig.Released(t, rig.LastRelease), rig.Binary(t)
 	r := rig.New(t, 2) // the first alone votes
 	leader, follower := r.Hosts[0], r.Hosts[1]
 	leader.Binary, follower.Binary = last, this

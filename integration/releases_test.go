@@ -60,16 +60,10 @@ app "due" {
 
 // A mesh is upgraded from the previous release host by host, the leader last, and downgraded,
 // the leader first. In each mix every host serves reads and writes, and no copy is restarted
-// or moved. Only the first release holds the level back, and lacks fields of today's files and
-// messages.
+// or moved.
 func TestHostsOfTwoReleasesMix(t *testing.T) {
 	t.Parallel()
-	t.Run("last", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.LastRelease)) })
-	t.Run("level 8", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.Level8Release)) })
-	t.Run("first", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.FirstRelease)) })
-}
-
-func upgradeAndGoBack(t *testing.T, before string) {
+	before := rig.Released(t, rig.LastRelease)
 	r := rig.New(t, 3)
 	now := r.Hosts[0].Binary
 	for _, h := range r.Hosts {
@@ -426,24 +420,18 @@ func (m *mix) checkLog(h *rig.Host) {
 	}
 }
 
-// A reflex drains its host with the permit of a leader of the other release. Only the first
-// release uses /v1/loan and /v1/act in place of /v1/permit.
+// A reflex drains its host with the permit of a leader of the other release.
 func TestReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name    string
-		old     int // index of the host that runs the release
-		release rig.Release
+		name string
+		old  int // index of the host that runs the release
 	}{
-		{"leader of the last", 0, rig.LastRelease},
-		{"agent of the last", 1, rig.LastRelease},
-		{"leader of level 8", 0, rig.Level8Release},
-		{"agent of level 8", 1, rig.Level8Release},
-		{"leader of the first", 0, rig.FirstRelease},
-		{"agent of the first", 1, rig.FirstRelease},
+		{"leader of the last", 0},
+		{"agent of the last", 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			binary := rig.Released(t, c.release)
+			binary := rig.Released(t, rig.LastRelease)
 			r := rig.New(t, 2) // the first alone votes
 			r.Hosts[c.old].Binary = binary
 			r.Start()

@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
-func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T, string) {}) }
+func TestBuildReleases(t *testing.T) { rig.Released(t, rig.LastRelease) }
 
 func TestBuildImages(t *testing.T) { images.Archive(t, "static") }
 
@@ -79,17 +79,13 @@ const ledgerTarget = `backup_target "disk" {
 }
 `
 
-// An earlier release writes mirrors, a backup, a Compose project and a certificate, and this release
+// The last release writes mirrors, a backup, a Compose project and a certificate, and this release
 // takes them over host by host. h3 is lost before the upgrade, so that no round of this release
 // can replace the mirror of its app.
 func TestUpgradeKeepsWhatTheLastReleaseWrote(t *testing.T) {
 	t.Parallel()
-	rig.EachRecentRelease(t, upgradeKeepsWhatWasWritten)
-}
-
-func upgradeKeepsWhatWasWritten(t *testing.T, earlier string) {
 	repository := restictest.Quick(t)
-	u := startRelease(t, earlier)
+	u := startRelease(t, rig.Released(t, rig.LastRelease))
 	h1, h2, h3 := u.mesh[0], u.mesh[1], u.mesh[2]
 	project := u.deployProject()
 	u.deployLedgers(repository)

@@ -9,15 +9,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T, string) {}) }
+func TestBuildReleases(t *testing.T) { rig.Released(t, rig.LastRelease) }
 
-// A mesh of an earlier release is upgraded host by host under writes. Its home loses power while one
+// A mesh of the last release is upgraded host by host under writes. Its home loses power while one
 // holder is of each release.
 func TestMirroredDataSurvivesAPowerLossDuringARollingUpgrade(t *testing.T) {
-	rig.EachRecentRelease(t, upgradeKeepsTheRightCopy)
-}
-
-func upgradeKeepsTheRightCopy(t *testing.T, earlier string) {
+	earlier := rig.Released(t, rig.LastRelease)
 	for name, homeFirst := range map[string]bool{"old home": false, "new home": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

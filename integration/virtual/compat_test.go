@@ -68,7 +68,7 @@ func openData(t *testing.T, released string) {
 		h := m.Hosts[0]
 		h.called, m.cfg.Program = "solo", anyProgram
 
-		newest := unpackData(t, released, h.dir)
+		newest := unpackData(t, filepath.Join(released, "data.tar.gz"), h.dir)
 		Sleep(newest.Add(time.Hour).Sub(time.Now())) // advance the clock until the certificates are valid
 		for app := range want.Versions {
 			m.ledger.want(app, 1)
@@ -106,35 +106,42 @@ func openData(t *testing.T, released string) {
 			t.Errorf("%d events are not among the %d that are there: %v", len(missing), len(had), missing)
 		}
 
+		if _, err := os.Stat(filepath.Join(awaitStart(h, "packed").Package, "run.sh")); err != nil {
+			t.Errorf("the program of the package: %v", err)
+		}
 		if want.Exec != nil {
 			checkCopies(t, h, want.Exec.Prints)
 		}
 	})
 }
 
+// awaitStart waits until a copy of an app runs on a host, and returns its spec.
+func awaitStart(h *Host, app string) (spec workload.Spec) {
+	h.mesh.t.Helper()
+	h.mesh.Await(time.Minute, app+" starts", func(ctx context.Context) error {
+		for _, inst := range h.Kernel().Running() {
+			if inst.Spec.ID.App == app {
+				spec = inst.Spec
+				return nil
+			}
+		}
+		st, err := h.mesh.Status(ctx, app)
+		return errors.Join(err, fmt.Errorf("%+v", st))
+	})
+	return spec
+}
+
 // checkCopies checks that copies start with the stored image, volume and secret. A virtual host
 // has no shell, so the test computes the output of "cat $STATE_DIR/id; echo $WORD | sha256sum".
 func checkCopies(t *testing.T, h *Host, prints string) {
 	t.Helper()
-	specs := map[string]workload.Spec{}
-	for _, app := range []string{"kept", "boxed"} {
-		h.mesh.Await(time.Minute, app+" starts", func(ctx context.Context) error {
-			for _, inst := range h.Kernel().Running() {
-				if inst.Spec.ID.App == app {
-					specs[app] = inst.Spec
-					return nil
-				}
-			}
-			st, err := h.mesh.Status(ctx, app)
-			return errors.Join(err, fmt.Errorf("%+v", st))
-		})
-	}
+	kept, boxed := awaitStart(h, "kept"), awaitStart(h, "boxed")
 	id, err := os.ReadFile(filepath.Join(h.dataDir(), "apps/kept/0/state/id"))
-	word := h.Kernel().Secret(specs["kept"].ID, "word").Loaded
+	word := h.Kernel().Secret(kept.ID, "word").Loaded
 	if got := fmt.Sprintf("%s%x  -\n", id, sha256.Sum256([]byte(word+"\n"))); err != nil || got != prints {
 		t.Errorf("kept/0 has %q, %v; want %q", got, err, prints)
 	}
-	if _, err := os.Stat(filepath.Join(specs["boxed"].Package, "root/wait")); err != nil {
+	if _, err := os.Stat(filepath.Join(boxed.Package, "root/wait")); err != nil {
 		t.Errorf("the program of the image: %v", err)
 	}
 }
@@ -193,9 +200,9 @@ func readSnapshot(t *testing.T, released string) {
 
 // unpackData unpacks the released data directory into dir and returns when its newest
 // file was written.
-func unpackData(t *testing.T, released, dir string) (newest time.Time) {
+func unpackData(t *testing.T, archive, dir string) (newest time.Time) {
 	t.Helper()
-	f, err := os.Open(filepath.Join(released, "data.tar.gz"))
+	f, err := os.Open(archive)
 	if err != nil {
 		t.Fatal(err)
 	}
