@@ -9,20 +9,17 @@ import (
 
 // CreateToken creates a join token for hosts, or an access token for an operator.
 func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Token, error) {
-	t, err := postOnce[api.Token](ctx, c, "/v1/tokens", req)
-	return t, explainUnknownRole(err)
+	return postOnce[api.Token](ctx, c, "/v1/tokens", req)
 }
 
 // Tokens lists the tokens, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.TokenInfo, error) {
-	list, err := get[[]api.TokenInfo](ctx, c, "/v1/tokens", nil)
-	return list, explainUnknownHTTPMethod("list tokens", err)
+	return get[[]api.TokenInfo](ctx, c, "/v1/tokens", nil)
 }
 
 // RevokeToken invalidates a token immediately.
 func (c *Client) RevokeToken(ctx context.Context, id string) (api.TokenInfo, error) {
-	t, err := sendDelete[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
-	return t, explainUnknownHTTPMethod("revoke token", err)
+	return sendDelete[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
 }
 
 // Operator returns the name and the rights of the operator whose token has this id.
@@ -32,11 +29,7 @@ func (c *Client) Operator(ctx context.Context, id string) (api.Operator, error) 
 
 // Keys returns the state of the gossip key and of the certificates of all hosts.
 func (c *Client) Keys(ctx context.Context) (api.KeyStatus, error) {
-	st, err := get[api.KeyStatus](ctx, c, "/v1/keys", nil)
-	if isCode(err, api.CodeNotFound) {
-		err = api.Errorf(api.CodeRejected, "read the status of keys: this agent or the leader runs an earlier release; upgrade the agents first (ganglion hosts)")
-	}
-	return st, err
+	return get[api.KeyStatus](ctx, c, "/v1/keys", nil)
 }
 
 // RotateKey starts a rotation of the gossip encryption key. Call [Client.Keys] to follow its progress.

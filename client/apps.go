@@ -49,9 +49,6 @@ func (c *Client) fetchStatus(ctx context.Context, query url.Values) (list []AppS
 	if err != nil {
 		return nil, nil, err
 	}
-	for i := range list {
-		backfillStatusFields(&list[i])
-	}
 	return list, head, nil
 }
 
@@ -75,8 +72,7 @@ type Selection struct {
 
 // Declared returns the stored specs of the apps and other objects that match the selection, in a form that Apply accepts.
 func (c *Client) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
-	in, err := get[intent.Intents](ctx, c, "/v1/intents", which.toQuery())
-	return in, explainUnknownRoute(err)
+	return get[intent.Intents](ctx, c, "/v1/intents", which.toQuery())
 }
 
 func (s Selection) toQuery() url.Values {
@@ -86,7 +82,7 @@ func (s Selection) toQuery() url.Values {
 // Scale changes the count of an app.
 func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, appPath(app, "scale"), api.ScaleRequest{Count: count})
-	return newChange(c, resp, explainUnknownRoute(err), rolloutCondition(resp.Versions, 2*time.Minute))
+	return newChange(c, resp, err, rolloutCondition(resp.Versions, 2*time.Minute))
 }
 
 // Rollback returns an app to a version from its history. An empty version means the last one that rolled out successfully.
@@ -100,7 +96,8 @@ func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api
 // RollbackWith is like Rollback, but takes options. An older version may declare its volumes differently, which can cut the
 // app off from its files. Set req.PartVolumes to roll back anyway.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
-	resp, err := postWithVolumeConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
+	resp, err := postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), req)
+	c.warnOfPartedVolumes(resp.Parted)
 	return newChange(c, resp, err, rollbackCondition(resp))
 }
 

@@ -79,7 +79,7 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 	app, _ := splitTarget(start.Backup.Of)
 	answer, err := agent.BackupFiles(ctx, app, mesh.Leader, io.NopCloser(&request))
 	if err != nil {
-		return api.Backup{}, explainUnknownRoute(err)
+		return api.Backup{}, err
 	}
 	defer answer.Close()
 

@@ -17,8 +17,7 @@ import (
 
 // Backups lists the backups in the targets. A target that cannot be read has an Error in the result.
 func (c *Client) Backups(ctx context.Context, q api.BackupQuery) (api.Backups, error) {
-	list, err := get[api.Backups](ctx, c, "/v1/backups", queryOf("target", q.Target, "of", q.Of, "mesh", q.Mesh))
-	return list, explainUnknownRoute(err)
+	return get[api.Backups](ctx, c, "/v1/backups", queryOf("target", q.Target, "of", q.Of, "mesh", q.Mesh))
 }
 
 // CheckBackupTarget makes the leader check a backup target's repository and remove old backups, and waits until that is
@@ -28,7 +27,7 @@ func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.Backup
 }
 
 // TargetCheck is the result of a maintenance run on a backup target, which verifies the repository and prunes old backups.
-// The report says how much was read and pruned. It is empty if the leader runs an older release.
+// The report says how much was read and pruned.
 type TargetCheck struct {
 	api.BackupChore
 	api.CheckReport
@@ -36,24 +35,15 @@ type TargetCheck struct {
 
 // RunBackupCheck is CheckBackupTarget with options and a report.
 func (c *Client) RunBackupCheck(ctx context.Context, name string, req api.CheckRequest) (done TargetCheck, err error) {
-	report := "/v1/backup-targets/" + url.PathEscape(name) + "/check"
-	if req.ReadAll { // an earlier release would ignore ReadAll, so first test for support
-		if _, err := get[api.CheckReport](ctx, c, report, nil); err != nil {
-			return done, explainUnknownRoute(err)
-		}
-	}
 	if done.BackupChore, err = c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", req); err == nil {
-		done.CheckReport, _ = get[api.CheckReport](ctx, c, report, nil) // the report is optional, so ignore an error
+		// The report is optional, so ignore an error.
+		done.CheckReport, _ = get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil)
 	}
 	return done, err
 }
 
 // ExpiredBackups returns the backups in a target that are past their retention, and so are due to be pruned.
 func (c *Client) ExpiredBackups(ctx context.Context, name string) ([]api.Backup, error) {
-	// Test for support first: an earlier release lacks this API route, and never marks a backup as expired.
-	if _, err := get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil); err != nil {
-		return nil, explainUnknownRoute(err)
-	}
 	list, err := c.Backups(ctx, api.BackupQuery{Target: name})
 	if err == nil && list.Targets[0].Error != "" {
 		err = api.Errorf(api.CodeRejected, "backup target %s: %s", name, list.Targets[0].Error)
@@ -77,7 +67,7 @@ func (c *Client) BackUpMesh(ctx context.Context, target string) (api.BackupChore
 func (c *Client) runBackupTargetTask(ctx context.Context, operation, name, route string, body any) (api.BackupChore, error) {
 	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/"+route, body)
 	if err != nil {
-		return before, explainUnknownRoute(err)
+		return before, err
 	}
 
 	for wait := 100 * time.Millisecond; sleep.For(ctx, wait); wait = min(wait*3/2, 5*time.Second) {
@@ -150,5 +140,5 @@ func (c *Client) pushBackedUpPackage(ctx context.Context, digest string, content
 func (c *Client) DeleteBackupTarget(ctx context.Context, name string) error {
 	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/backup-targets/"+url.PathEscape(name))
 	c.warnOfLostProtection(resp)
-	return explainUnknownRoute(err)
+	return err
 }

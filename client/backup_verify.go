@@ -17,7 +17,7 @@ func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.V
 	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		return judgeProofs(target, resp, list, time.Now())
 	}
-	return newChange(c, resp, explainUnknownRoute(err),
+	return newChange(c, resp, err,
 		waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 

@@ -5,12 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // Batch collects operations, and sends them to the leader in one request. The leader checks all of them first, and commits
@@ -20,8 +16,7 @@ import (
 // after Commit.
 //
 // Moves, and all operations in a mesh below state.BatchLevel, enter the log in turn. If one fails after the check, the
-// error lists the operations that are left. A leader of an earlier release gets one request for each operation, and checks
-// beforehand only the recoveries and the volumes of rollbacks.
+// error lists the operations that are left.
 type Batch struct {
 	client  *Client
 	project string
@@ -34,9 +29,6 @@ type batchStep struct {
 	operation api.Operation
 	accept    func(answer json.RawMessage) error // fills in the operation's Change; nil if it has none
 	committed func()                             // called after the leader has committed the batch; may be nil
-
-	// commitAlone and checkAlone serve a leader that knows no batches. checkAlone may be nil.
-	commitAlone, checkAlone func(context.Context) error
 }
 
 // NewBatch returns an empty batch. If its operations stand for a whole project, name the project. The leader then refuses
@@ -51,21 +43,13 @@ func newOperation(action api.BatchAction, target string, body any) api.Operation
 	return op
 }
 
-// newStep returns the step of an operation whose answer is an R, and the Change that the step fills in. commitAlone sends
-// the same operation as a request of its own.
-func newStep[R any](c *Client, op api.Operation, goal func(R) waitCondition, commitAlone func(context.Context) (*Change[R], error)) (batchStep, *Change[R]) {
+// newStep returns the step of an operation whose answer is an R, and the Change that the step fills in.
+func newStep[R any](c *Client, op api.Operation, goal func(R) waitCondition) (batchStep, *Change[R]) {
 	step, change := batchStep{operation: op}, &Change[R]{client: c}
 	step.accept = func(answer json.RawMessage) error {
 		var resp R
 		err := json.Unmarshal(answer, &resp)
 		change.Response, change.goal = resp, goal(resp)
-		return err
-	}
-	step.commitAlone = func(ctx context.Context) error {
-		committed, err := commitAlone(ctx)
-		if err == nil {
-			*change = *committed
-		}
 		return err
 	}
 	return step, change
@@ -74,10 +58,7 @@ func newStep[R any](c *Client, op api.Operation, goal func(R) waitCondition, com
 // Control adds the operation of Client.Control.
 func (b *Batch) Control(verb Verb, target string) *Change[api.ApplyResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchAction(verb), target, nil),
-		func(resp api.ApplyResponse) waitCondition { return controlCondition(verb, target, resp) },
-		func(ctx context.Context) (*Change[api.ApplyResponse], error) {
-			return b.client.Control(ctx, verb, target)
-		})
+		func(resp api.ApplyResponse) waitCondition { return controlCondition(verb, target, resp) })
 	b.steps, b.invalid = append(b.steps, step), cmp.Or(b.invalid, verb.validate(target))
 	return change
 }
@@ -85,25 +66,20 @@ func (b *Batch) Control(verb Verb, target string) *Change[api.ApplyResponse] {
 // Delete adds the operation of Client.Delete.
 func (b *Batch) Delete(app string) *Change[api.ApplyResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchDelete, app, nil),
-		func(api.ApplyResponse) waitCondition { return b.client.deletionCondition(app) },
-		func(ctx context.Context) (*Change[api.ApplyResponse], error) { return b.client.Delete(ctx, app) })
+		func(api.ApplyResponse) waitCondition { return b.client.deletionCondition(app) })
 	b.steps = append(b.steps, step)
 	return change
 }
 
 // Dismiss adds the operation of Client.Dismiss.
 func (b *Batch) Dismiss(app string) {
-	b.steps = append(b.steps, batchStep{
-		operation:   newOperation(api.BatchDismiss, app, nil),
-		commitAlone: func(ctx context.Context) error { return b.client.Dismiss(ctx, app) },
-	})
+	b.steps = append(b.steps, batchStep{operation: newOperation(api.BatchDismiss, app, nil)})
 }
 
 // BackUp adds the operation of Client.BackUp.
 func (b *Batch) BackUp(target string) *Change[api.BackupResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchBackup, target, nil),
-		func(api.BackupResponse) waitCondition { return backupCondition(target) },
-		func(ctx context.Context) (*Change[api.BackupResponse], error) { return b.client.BackUp(ctx, target) })
+		func(api.BackupResponse) waitCondition { return backupCondition(target) })
 	b.steps = append(b.steps, step)
 	return change
 }
@@ -111,28 +87,13 @@ func (b *Batch) BackUp(target string) *Change[api.BackupResponse] {
 // RollbackSecret adds an operation that makes an earlier value of a secret current. It starts no rollout: the rollbacks of
 // apps that follow in the batch pick the value up.
 func (b *Batch) RollbackSecret(name string, version int) {
-	b.steps = append(b.steps, batchStep{
-		operation: newOperation(api.BatchRollbackSecret, name, api.SecretRollbackRequest{To: version}),
-		commitAlone: func(ctx context.Context) error {
-			_, err := b.client.SetSecret(ctx, name, api.SetSecretRequest{Rollback: true, To: version, NoRollout: true})
-			return err
-		},
-	})
+	b.steps = append(b.steps, batchStep{operation: newOperation(api.BatchRollbackSecret, name, api.SecretRollbackRequest{To: version})})
 }
 
 // Rollback adds the operation of Client.RollbackWith.
 func (b *Batch) Rollback(app string, req api.RollbackRequest) *Change[api.RollbackResponse] {
-	step, change := newStep(b.client, newOperation(api.BatchRollback, app, req), rollbackCondition,
-		func(ctx context.Context) (*Change[api.RollbackResponse], error) {
-			return b.client.RollbackWith(ctx, app, req)
-		})
+	step, change := newStep(b.client, newOperation(api.BatchRollback, app, req), rollbackCondition)
 	step.committed = func() { b.client.warnOfPartedVolumes(change.Response.Parted) }
-	step.checkAlone = func(ctx context.Context) (err error) {
-		if len(b.steps) > 1 { // the leader's refusal of a single rollback changes nothing
-			change.Response.SecretWarnings, err = b.client.checkRollbackByPlan(ctx, app, req)
-		}
-		return err
-	}
 	b.steps = append(b.steps, step)
 	return change
 }
@@ -140,8 +101,7 @@ func (b *Batch) Rollback(app string, req api.RollbackRequest) *Change[api.Rollba
 // Move adds the operation of Client.Move.
 func (b *Batch) Move(target string, req api.MoveRequest) *Change[api.MoveResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchMove, target, req),
-		func(resp api.MoveResponse) waitCondition { return moveCondition(target, resp) },
-		func(ctx context.Context) (*Change[api.MoveResponse], error) { return b.client.Move(ctx, target, req) })
+		func(resp api.MoveResponse) waitCondition { return moveCondition(target, resp) })
 	b.steps = append(b.steps, step)
 	return change
 }
@@ -149,38 +109,17 @@ func (b *Batch) Move(target string, req api.MoveRequest) *Change[api.MoveRespons
 // Recover adds the operation of Client.Recover.
 func (b *Batch) Recover(target string, req api.RecoverRequest) *Change[api.RecoverResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchRecover, target, req),
-		func(resp api.RecoverResponse) waitCondition { return recoveryCondition(target, resp) },
-		func(ctx context.Context) (*Change[api.RecoverResponse], error) {
-			return b.client.Recover(ctx, target, req)
-		})
-	step.checkAlone = func(ctx context.Context) error {
-		dryRun := req
-		dryRun.DryRun = true
-		planned, err := b.client.Recover(ctx, target, dryRun)
-		if err == nil {
-			change.Response = planned.Response
-		}
-		return err
-	}
+		func(resp api.RecoverResponse) waitCondition { return recoveryCondition(target, resp) })
 	b.steps = append(b.steps, step)
 	return change
 }
 
 // Check returns the error with which the leader would refuse the batch. It changes nothing.
-func (b *Batch) Check(ctx context.Context) error {
-	err := b.send(ctx, true)
-	if isUnknownRoute(err) {
-		return b.checkInTurn(ctx)
-	}
-	return err
-}
+func (b *Batch) Check(ctx context.Context) error { return b.send(ctx, true) }
 
 // Commit commits the operations. If it is unknown whether they were committed, the error is a *ChangeError.
 func (b *Batch) Commit(ctx context.Context) error {
 	err := b.send(ctx, false)
-	if isUnknownRoute(err) {
-		err = b.commitInTurn(ctx)
-	}
 	if isCode(err, api.CodeUnknown) {
 		return &ChangeError{Outcome: OutcomeUnknown, err: err}
 	}
@@ -216,61 +155,4 @@ func (b *Batch) send(ctx context.Context, dryRun bool) error {
 		}
 	}
 	return nil
-}
-
-// checkInTurn checks the operations as far as a leader that knows no batches can.
-func (b *Batch) checkInTurn(ctx context.Context) error {
-	for _, step := range b.steps {
-		if step.checkAlone != nil {
-			if err := step.checkAlone(ctx); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// commitInTurn sends the operations one by one, to a leader that knows no batches.
-func (b *Batch) commitInTurn(ctx context.Context) error {
-	if err := b.checkInTurn(ctx); err != nil {
-		return err
-	}
-	for i, step := range b.steps {
-		if err := step.commitAlone(ctx); err != nil && i > 0 {
-			return api.PartlyCommitted(err, b.operations(), i)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkRollbackByPlan stands in for the dry run of a rollback, which a leader without batches lacks. It returns the warnings
-// about secrets, and refuses a rollback that needs req.PartVolumes. Other refusals come with the rollback itself.
-func (c *Client) checkRollbackByPlan(ctx context.Context, app string, req api.RollbackRequest) (secretWarnings []string, _ error) {
-	history, err := c.History(ctx, app)
-	if err != nil {
-		return nil, err
-	}
-	i := slices.IndexFunc(history, func(v api.AppVersion) bool {
-		return v.Outcome == string(topology.OutcomeDone) && v.Version != history[0].Version
-	})
-	if i < 0 {
-		return nil, nil
-	}
-	present, err := c.Declared(ctx, Selection{Name: app})
-	if err != nil || len(present.Apps) == 0 {
-		return nil, err
-	}
-	earlier, err := c.Declared(ctx, Selection{Name: app, Version: cmp.Or(req.To, history[i].Version)})
-	if err != nil || len(earlier.Apps) == 0 {
-		return nil, err
-	}
-
-	trial := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{spec.WithVolumesOf(present.Apps[0], earlier.Apps[0])}}}
-	preview, _ := post[struct{ Parted []topology.PartedVolume }](ctx, c, "/v1/plan", nil, trial) // a refused plan says nothing about the rollback
-	if len(preview.Parted) > 0 && !req.PartVolumes {
-		return nil, api.RollbackPartsVolumes(preview.Parted)
-	}
-	return api.SecretRollbackWarnings(present.Apps[0], earlier.Apps[0]), nil
 }

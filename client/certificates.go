@@ -8,11 +8,10 @@ import (
 
 // CA returns the root certificate of the mesh's CA, which issues the certificates of routes with tls = "mesh".
 func (c *Client) CA(ctx context.Context) (api.CA, error) {
-	ca, err := get[api.CA](ctx, c, "/v1/ca", nil)
-	return ca, explainUnknownRoute(err)
+	return get[api.CA](ctx, c, "/v1/ca", nil)
 }
 
 // RenewCertificates requests the renewal of route certificates. It does not wait for the new ones.
 func (c *Client) RenewCertificates(ctx context.Context, req api.RenewRequest) error {
-	return explainUnknownRoute(errorOnly(postOnce[ignoredBody](ctx, c, "/v1/certificates/renew", req)))
+	return errorOnly(postOnce[ignoredBody](ctx, c, "/v1/certificates/renew", req))
 }

@@ -181,8 +181,6 @@ func judgeAppConverged(st AppStatus) progressVerdict {
 func (a controlAction) judgeRun(st AppStatus) progressVerdict {
 	last := st.Last
 	switch {
-	case last != nil && last.Index == 0: // a leader of an earlier release does not say which run it was
-		return progressVerdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
 	case last == nil || last.Index <= a.revision:
 		wait := fmt.Sprintf("the run of %s is under way", st.App)
 		if len(st.Copies) > 0 {

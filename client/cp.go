@@ -81,12 +81,9 @@ func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o 
 		return terminalSafeError{err}
 	}
 	defer root.Close()
-	end, err := c.upload(ctx, target, api.CpStart{Path: path, Into: true, Owners: o.Owners}, "copied", func(_ context.Context, w io.Writer) (int, error) {
+	_, err = c.upload(ctx, target, api.CpStart{Path: path, Into: true, Owners: o.Owners}, "copied", func(_ context.Context, w io.Writer) (int, error) {
 		return filecopy.Pack(w, root, name, filecopy.FirstEntryName(source))
 	})
-	if err == nil && o.Owners && !end.Owners {
-		return errors.New("the files were copied without their owners: the agent of the copy's host is of an earlier release; upgrade it, and copy them again")
-	}
 	return err
 }
 
@@ -139,14 +136,10 @@ func (c *Client) openCpStream(ctx context.Context, target string, start api.CpSt
 		return nil, err
 	}
 	app, n, _ := strings.Cut(target, "/")
-	answer, err := agent.Cp(ctx, app, n, struct {
+	return agent.Cp(ctx, app, n, struct {
 		io.Reader
 		io.Closer
 	}{io.MultiReader(&first, body), body})
-	if isUnknownRoute(err) {
-		return nil, api.Errorf(api.CodeNotFound, "this agent or that of the copy's host is of an earlier release; upgrade it (ganglion hosts shows the versions)")
-	}
-	return answer, err
 }
 
 func (c *Client) byteProgressFunc(label string) func(int64) {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -60,10 +59,7 @@ func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*De
 	}
 
 	dep.planOnly = planOnly
-	if err = dep.packages.keepLegacyFormat(ctx, &dep.decl.Intents); err == nil {
-		err = dep.resolveProject(ctx)
-	}
-	if err != nil {
+	if err := dep.resolveProject(ctx); err != nil {
 		dep.Close()
 		return nil, err
 	}
@@ -144,11 +140,10 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err != nil {
 		return nil, err
 	}
-	req.AwaitData = data.heldApps
+	req.AwaitData, req.PartVolumes = data.heldApps, dep.decl.PartVolumes
 
-	forced := req
-	forced.PartVolumes = true
-	resp, err := postWithVolumeConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, forced, dep.decl.PartVolumes)
+	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
+	dep.client.warnOfPartedVolumes(resp.Parted)
 	if err == nil {
 		err = dep.images.nameImportedImages(ctx)
 	}
@@ -166,19 +161,6 @@ func applyWaitCondition(versions map[string]string, deadline time.Duration) wait
 	g.progressResetsTimeout, g.limit.resetsOnProgress = false, true
 	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyInState(st, topology.CopyStopping) }
 	return g
-}
-
-// postWithVolumeConsent posts a change that might detach an app from its volume data. If the leader refuses it for that
-// reason and the user has consented, it retries with the forced variant of the request. That variant is not sent first,
-// because older leaders reject its PartVolumes field.
-func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, request, forcedRequest any, userConsented bool) (T, error) {
-	resp, err := postOnce[T](ctx, c, path, request)
-	refusal, ok := errors.AsType[*api.Error](err)
-	if !ok || len(refusal.Parted) == 0 || !userConsented {
-		return resp, err
-	}
-	c.warnOfPartedVolumes(refusal.Parted)
-	return postOnce[T](ctx, c, path, forcedRequest)
 }
 
 func (c *Client) warnOfPartedVolumes(parted []topology.PartedVolume) {

@@ -15,6 +15,5 @@ func (c *Client) Exec(ctx context.Context, target string, in io.ReadCloser) (io.
 		return nil, err
 	}
 	app, n, _ := strings.Cut(target, "/")
-	out, err := agent.Exec(ctx, app, n, in)
-	return out, explainUnknownRoute(err)
+	return agent.Exec(ctx, app, n, in)
 }

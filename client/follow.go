@@ -150,60 +150,41 @@ func elapsedIncludingSleep(t time.Time) time.Duration {
 	return max(time.Since(t), time.Since(t.Round(0)))
 }
 
-// highWaterMark records how far one stream of events or logs has been read. It keeps a timestamp as well as offsets, because
-// offsets can restart from zero, as when a host rejoins the mesh.
-type highWaterMark struct {
-	offsets [2]uint64
-	time    time.Time
-}
-
-// advance moves the mark past an event or a log chunk, and reports whether that item is new. Logs pass their stdout and
-// stderr offsets. Events pass their sequence number and 0.
-func (m *highWaterMark) advance(offset, stderrOffset uint64, timestamp time.Time) bool {
-	isNew := offset > m.offsets[0] || stderrOffset > m.offsets[1] || timestamp.After(m.time)
-	if m.offsets = [2]uint64{max(offset, m.offsets[0]), max(stderrOffset, m.offsets[1])}; timestamp.After(m.time) {
-		m.time = timestamp
-	}
-	return isNew
-}
-
 // eventPosition holds how far the events of each host were read.
-type eventPosition map[string]highWaterMark
+type eventPosition map[string]eventMark
+
+// eventMark keeps a time as well as a sequence number, because the numbers can restart from zero, as when a host rejoins
+// the mesh.
+type eventMark struct {
+	seq  uint64
+	time time.Time
+}
 
 func (p eventPosition) advance(e Event) bool {
 	m := p[e.Source]
-	isNew := m.advance(e.Seq, 0, e.Time)
+	isNew := e.Seq > m.seq || e.Time.After(m.time)
+	if m.seq = max(e.Seq, m.seq); e.Time.After(m.time) {
+		m.time = e.Time
+	}
 	p[e.Source] = m
 	return isNew
 }
 
 func (eventPosition) resume(url.Values) {}
 
-// logPosition holds how far the output of each copy was read, keyed by copy and host.
-type logPosition map[string]copyLogPosition
+// logPosition holds the cursor of the last chunk of each copy, keyed by copy and host.
+type logPosition map[string]string
 
-type copyLogPosition struct {
-	highWaterMark        // filters repeated output from agents of earlier releases, which ignore ?resume=
-	next          string // the resume cursor of the last chunk
-}
-
+// advance takes each chunk as new, because the agent resumes behind the cursors.
 func (p logPosition) advance(c api.LogChunk) bool {
-	var stdout, stderr uint64
-	if _, err := fmt.Sscanf(c.Next, "%d,%d", &stdout, &stderr); err != nil { // a chunk with an error has no offsets
-		return true
+	if c.Next != "" { // a chunk with an error has no cursor
+		p[c.Copy+" "+c.Host] = c.Next
 	}
-	key := c.Copy + " " + c.Host
-	place := p[key]
-	if !place.advance(stdout, stderr, c.Time) {
-		return false
-	}
-	place.next = c.Next
-	p[key] = place
 	return true
 }
 
 func (p logPosition) resume(query url.Values) {
-	for key, place := range p {
-		query.Add("resume", key+" "+place.next)
+	for key, next := range p {
+		query.Add("resume", key+" "+next)
 	}
 }

@@ -56,7 +56,7 @@ func TestLogFollowResumesUntilAccessIsDenied(t *testing.T) {
 		if q := r.URL.Query(); q.Has("tail") || !q.Has("since") || !slices.Equal(q["resume"], []string{"web/0 h1 2,0"}) {
 			t.Errorf("it resumes with %v", q)
 		}
-		io.WriteString(w, line(2)+line(3)) // as an agent that ignores resume
+		io.WriteString(w, line(3))
 	}, refuses(api.CodeDenied))
 	var got []string
 	for chunk, err := range c.Logs(t.Context(), "web", LogOptions{Follow: true, Tail: 2}) {
@@ -79,10 +79,12 @@ func TestFollowingEventsFailsIfTheFirstRequestIsRefused(t *testing.T) {
 }
 
 func TestHighWaterMarkSurvivesRestartedOffsets(t *testing.T) {
-	var m highWaterMark
+	position := eventPosition{}
 	var got []bool
-	for _, e := range [][2]int64{{7, 10}, {8, 9}, {7, 10}, {1, 20}, {8, 9}, {1, 20}, {2, 21}} { // seq and time
-		got = append(got, m.advance(uint64(e[0]), 0, time.Unix(e[1], 0)))
+	for _, mark := range [][2]int64{{7, 10}, {8, 9}, {7, 10}, {1, 20}, {8, 9}, {1, 20}, {2, 21}} { // seq and time
+		var e Event
+		e.Seq, e.Time = uint64(mark[0]), time.Unix(mark[1], 0)
+		got = append(got, position.advance(e))
 	}
 	if want := []bool{true, true, false, true, false, false, true}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

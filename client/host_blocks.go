@@ -19,7 +19,7 @@ const hostBlockTimeout = 2 * time.Minute
 
 // DeleteHostBlock removes a host block, which declares settings for hosts. The hosts stay in the mesh.
 func (c *Client) DeleteHostBlock(ctx context.Context, name string) error {
-	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name))))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name)))
 }
 
 // ChangesHosts reports whether any of the changes affects declared host settings, which HCL files give in "host" blocks.

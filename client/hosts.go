@@ -31,11 +31,7 @@ func hostPath(host, verb string) string { return "/v1/hosts/" + url.PathEscape(h
 // Drain moves all copies off a host, and keeps new ones away until [Client.Undrain] is called. Copies that fit nowhere else
 // are stopped only if req.Stop is set. Otherwise they stay, and [Change.Wait] fails with OutcomeNoPlace.
 func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (*Change[struct{}], error) {
-	var body any // send no body by default, because agents of earlier releases expect none
-	if req != (api.DrainRequest{}) {
-		body = req
-	}
-	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), body)
+	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), req)
 	// Any app may have to move off the host, so the wait watches all apps.
 	judge := c.withFetchedHosts(func(list []AppStatus, hosts []api.Host) progressVerdict {
 		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 
@@ -13,11 +12,7 @@ import (
 
 // Images lists the pushed images and those of apps.
 func (c *Client) Images(ctx context.Context) (api.Images, error) {
-	out, err := get[api.Images](ctx, c, "/v1/images", nil)
-	if isCode(err, api.CodeNotFound) {
-		err = errors.New("images need a later release than this agent or the leader runs; upgrade the agents of all voters first")
-	}
-	return out, err
+	return get[api.Images](ctx, c, "/v1/images", nil)
 }
 
 // PushImage uploads an image to the mesh and tags it with the given name. It reads the output of docker save or podman save

@@ -32,11 +32,7 @@ func liveProgramURLPath(programName, suffix string) string {
 
 // List returns the status of all live programs.
 func (l Live) List(ctx context.Context) ([]api.LiveStatus, error) {
-	list, err := get[[]api.LiveStatus](ctx, l.client, "/v1/live", nil)
-	if isCode(err, api.CodeNotFound) {
-		err = errors.New("live programs need a later release than this agent or the leader runs; upgrade the agents of all voters first")
-	}
-	return list, err
+	return get[[]api.LiveStatus](ctx, l.client, "/v1/live", nil)
 }
 
 // Status returns the status of the live program that manages the named group of apps.

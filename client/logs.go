@@ -71,8 +71,5 @@ func (c *Client) listRuns(ctx context.Context, route, target string, limit int) 
 	app, query := splitTarget(target)
 	maps.Copy(query, queryOf("last", formatIfPositive(limit)))
 	list, head, err := getWithHeader[[]api.Run](ctx, c, route+url.PathEscape(app), query)
-	if isCode(err, api.CodeNotFound) {
-		err = fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", target)
-	}
 	return list, head.Values(wire.HeaderMissing), err
 }

@@ -20,9 +20,6 @@ import (
 func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (*Change[api.MoveResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.MoveResponse](ctx, c, appPath(app, "move"), query, req)
-	if isUnknownRoute(err) {
-		err = fmt.Errorf("move %s: the agents of this mesh are of an earlier release, which moves no single copies: upgrade them, or drain the host", target)
-	}
 	return newChange(c, resp, err, moveCondition(target, resp))
 }
 

@@ -118,7 +118,7 @@ func (dep *Deployment) beginPlan() error {
 	return nil
 }
 
-// withNonNilLists replaces nil lists of a preview by empty ones, because an agent of another release may omit them.
+// withNonNilLists replaces nil lists of a preview by empty ones, so that scripts never see null.
 func withNonNilLists(p Preview) Preview {
 	emptyIfNil(&p.Changes)
 	emptyIfNil(&p.Moves)
@@ -130,7 +130,7 @@ func withNonNilLists(p Preview) Preview {
 	return p
 }
 
-// emptyIfNil replaces a nil list by an empty one, so that scripts never see null.
+// emptyIfNil replaces a nil list by an empty one.
 func emptyIfNil[T any](list *[]T) {
 	if *list == nil {
 		*list = []T{}

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -23,31 +22,25 @@ const (
 	FormConvert = load.FormConvert // the existing apps are this project's; migrate to the new Compose translation
 )
 
-// Sets lists each app with its Compose service name and its set, which is the group of apps that it was applied with. An
-// older leader answers with the code api.CodeNotFound.
+// Sets lists each app with its Compose service name and its set, which is the group of apps that it was applied with.
 func (c *Client) Sets(ctx context.Context) (api.Sets, error) {
-	sets, err := get[api.Sets](ctx, c, "/v1/sets", nil)
-	return sets, explainUnknownRoute(err)
+	return get[api.Sets](ctx, c, "/v1/sets", nil)
 }
 
 // Sets is like Client.Sets, but also answers when the mesh has no leader.
 func (s *Stale) Sets(ctx context.Context) (api.Sets, error) {
-	sets, err := getStale[api.Sets](ctx, s, "/v1/sets", queryOf())
-	return sets, explainUnknownRoute(err)
+	return getStale[api.Sets](ctx, s, "/v1/sets", queryOf())
 }
 
 // Sets is like Client.Sets, but the agent or the nearest voter answers from its own state, which may be stale.
 func (l Local) Sets(ctx context.Context) (api.Sets, error) {
-	sets, err := get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
-	return sets, explainUnknownRoute(err)
+	return get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
 }
 
 // readMeshForProject reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
 func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
-	if isUnknownRoute(err) {
-		return c.readMeshViaLegacyAPI(ctx)
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	in, err := c.Declared(ctx, Selection{})
@@ -74,30 +67,6 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 		mesh.SecretSets[x.Name] = x.OfSet
 	}
 	return mesh, err
-}
-
-// readMeshViaLegacyAPI is the fallback of readMeshForProject for a leader that runs an older release. Such a leader reveals
-// which project owns an app only in its snapshot. Without permission to read the snapshot, the apps are returned without
-// owners.
-func (c *Client) readMeshViaLegacyAPI(ctx context.Context) (*load.DeployedState, error) {
-	snapshot, err := c.Snapshot(ctx)
-	if isCode(err, api.CodeDenied) {
-		mesh := &load.DeployedState{Earlier: true}
-		in, err := c.Declared(ctx, Selection{})
-		for _, spec := range in.Apps {
-			mesh.AddApp("", spec)
-		}
-		return mesh, err
-	} else if err != nil {
-		return nil, err
-	}
-	b, err := state.ReadBackup(bytes.NewReader(snapshot.Data))
-	if err != nil {
-		return nil, err
-	}
-	mesh := meshFromState(b.State)
-	mesh.Earlier = true
-	return mesh, nil
 }
 
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a

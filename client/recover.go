@@ -20,7 +20,7 @@ import (
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
-	return newChange(c, resp, explainUnknownRoute(err), recoveryCondition(target, resp))
+	return newChange(c, resp, err, recoveryCondition(target, resp))
 }
 
 func recoveryCondition(target string, resp api.RecoverResponse) waitCondition {
@@ -106,25 +106,21 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) progressVerdict {
 	return progressVerdict{done: true}
 }
 
-// Kept lists the data that hosts keep and no copy uses. Agents of earlier releases report none.
+// Kept lists the data that hosts keep and no copy uses.
 func (c *Client) Kept(ctx context.Context) ([]topology.KeptData, error) {
-	list, err := get[[]topology.KeptData](ctx, c, "/v1/kept", nil)
-	if isUnknownRoute(err) {
-		return nil, nil
-	}
-	return list, err
+	return get[[]topology.KeptData](ctx, c, "/v1/kept", nil)
 }
 
 // DeleteKept permanently deletes data that a host has kept although no copy uses it.
 func (c *Client) DeleteKept(ctx context.Context, id string) error {
-	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/kept/"+url.PathEscape(id))))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/kept/"+url.PathEscape(id)))
 }
 
 // BackUp starts an unscheduled backup of each copy of an app, or of one copy such as "db/0".
 func (c *Client) BackUp(ctx context.Context, target string) (*Change[api.BackupResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.BackupResponse](ctx, c, appPath(app, "backup"), query, struct{}{})
-	return newChange(c, resp, explainUnknownRoute(err), backupCondition(target))
+	return newChange(c, resp, err, backupCondition(target))
 }
 
 func backupCondition(target string) waitCondition {

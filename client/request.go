@@ -30,7 +30,7 @@ func callAgent[T any](c *Client, send func(agent *wire.Client, into any) error) 
 		into = nil
 	}
 	err = send(agent, into)
-	return answer, backfillNotFoundKind(err)
+	return answer, err
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {

@@ -99,5 +99,5 @@ func awaitsCertificate(st AppStatus) bool {
 
 // DeleteIngress takes the ingress back to its default settings.
 func (c *Client) DeleteIngress(ctx context.Context) error {
-	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/ingress")))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/ingress"))
 }

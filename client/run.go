@@ -26,6 +26,5 @@ func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.R
 	if err != nil {
 		return nil, err
 	}
-	out, err := agent.Run(ctx, o, in)
-	return out, explainUnknownRoute(err)
+	return agent.Run(ctx, o, in)
 }

@@ -12,15 +12,14 @@ import (
 
 // Secrets lists the secrets and the apps that use them. The secret values themselves can never be read back through the API.
 func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
-	list, err := get[[]api.Secret](ctx, c, "/v1/secrets", nil)
-	return list, explainUnknownRoute(err)
+	return get[[]api.Secret](ctx, c, "/v1/secrets", nil)
 }
 
 // SetSecret sets, generates or rolls back the value of a secret. Each app that declares the secret
 // gets a new version.
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
 	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
-	return newChange(c, resp, explainUnknownRoute(err), secretRolloutCondition(resp.Versions))
+	return newChange(c, resp, err, secretRolloutCondition(resp.Versions))
 }
 
 // EarlierValues finds the secrets that should be rolled back along with the given apps. It maps each secret's name to the
@@ -61,7 +60,7 @@ func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (
 // calls with NoRollout, such as for a certificate and its key.
 func (c *Client) RollOutSecrets(ctx context.Context, names ...string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/secret-rollout", api.SecretRolloutRequest{Names: names})
-	return newChange(c, resp, explainUnknownRoute(err), secretRolloutCondition(resp.Versions))
+	return newChange(c, resp, err, secretRolloutCondition(resp.Versions))
 }
 
 func secretRolloutCondition(versionByApp map[string]string) waitCondition {
@@ -87,5 +86,5 @@ func judgeSecretRollout(versions map[string]string, list []AppStatus) progressVe
 
 // DeleteSecret deletes a secret that no app uses.
 func (c *Client) DeleteSecret(ctx context.Context, name string) error {
-	return explainUnknownRoute(errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/secrets/"+url.PathEscape(name))))
+	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/secrets/"+url.PathEscape(name)))
 }

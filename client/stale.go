@@ -69,8 +69,7 @@ func (s *Stale) Peers(ctx context.Context) ([]api.Peer, error) {
 // Declared returns declarations like Client.Declared, but also answers when the mesh has no leader. It fails if no reachable
 // host has the state of the mesh.
 func (s *Stale) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
-	in, err := getStale[intent.Intents](ctx, s, "/v1/intents", which.toQuery())
-	return in, explainUnknownRoute(err)
+	return getStale[intent.Intents](ctx, s, "/v1/intents", which.toQuery())
 }
 
 // Snapshot returns the state of the mesh like Client.Snapshot, but also answers when the mesh has no leader. It fails if no

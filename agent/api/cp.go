@@ -18,5 +18,5 @@ type CpEnd struct {
 	Error   string `json:"error,omitempty"`
 	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
 	Exists  bool   `json:"exists,omitempty"`  // the error is that the volume in CpStart.Fill already exists
-	Owners  bool   `json:"owners,omitempty"`  // confirms that CpStart.Owners was honoured; earlier releases ignore that option
+	Owners  bool   `json:"owners,omitempty"`  // confirms that CpStart.Owners was honoured; the command of release 0.6 requires it
 }

@@ -44,10 +44,6 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// NoTokenAllows appears in the message of an Error with NeedsRoot. Clients up to release 0.4 search for this text, so it
-// must not change.
-const NoTokenAllows = "no token allows this request"
-
 // Errorf makes an Error.
 func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}

@@ -31,7 +31,7 @@ type Token struct {
 	Token   string     `json:"token"`
 	Role    string     `json:"role"`
 	Expires *time.Time `json:"expires"`      // when the token expires; null if never
-	ID      string     `json:"id,omitempty"` // the token's id; empty if the leader runs an earlier release
+	ID      string     `json:"id,omitempty"` // the token's id
 }
 
 // The values of TokenInfo.State.

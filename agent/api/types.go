@@ -140,7 +140,7 @@ type Host struct {
 	Labels map[string]string `json:"labels"`
 	Vitals Vitals            `json:"vitals"`
 	Copies int               `json:"copies"`
-	// Version is the release of the host's agent. It is empty if that agent, or the answering one, is too old to report it.
+	// Version is the release of the host's agent. It is empty if that agent has not reported it.
 	Version string `json:"version,omitempty"`
 	// Worker says that the host only runs its copies. It serves no operators.
 	Worker bool `json:"worker,omitempty"`
@@ -151,7 +151,7 @@ type Host struct {
 	// Addresses are the floating addresses that the host holds, sorted by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
-	// Notes lists the same reasons as the field Note, one entry for each. An agent of an earlier release omits it.
+	// Notes lists the same reasons as the field Note, one entry for each.
 	Notes []Note `json:"notes,omitempty"`
 	// Maintenance is set while this host is being rebooted or upgraded, or after that has failed.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
@@ -278,8 +278,8 @@ type ApplyResponse struct {
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key can decrypt.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
-	// Parted is set after a snapshot was restored. It lists the volumes whose existing files are not visible under the
-	// restored app declarations.
+	// Parted lists the volumes whose existing files are not visible under the new declarations. It is set after an apply
+	// with PartVolumes, and after a snapshot was restored.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// KeptImages lists the images that were not updated because their registry was unreachable. The client fills it in,
 	// since agents do not contact registries.
@@ -472,9 +472,9 @@ type Version struct {
 	Mesh    string `json:"mesh,omitempty"` // empty: the agent has no mesh yet
 	Driver  string `json:"driver"`
 	Pid     int    `json:"pid"`
-	// MeshID is empty if the host has no mesh, is a clone of another host, or runs an earlier release.
+	// MeshID is empty if the host has no mesh, or is a clone of another host.
 	MeshID string `json:"mesh_id,omitempty"`
-	// GossipPort is 0 whenever MeshID is empty, and in earlier releases.
+	// GossipPort is 0 whenever MeshID is empty.
 	GossipPort int `json:"gossip_port,omitempty"`
 	// AutomaticStart is what the agent would do at its next start, if this member left its mesh.
 	AutomaticStart AutomaticStart `json:"automatic_start,omitempty"`

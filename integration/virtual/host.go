@@ -352,24 +352,6 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 // client returns a client that connects to the agent as local root.
 func (h *Host) client() *wire.Client { return wire.New("http://agent", h.socket(), "unix:"+h.Name) }
 
-// ClientWithout returns a connection to the host's agent on which a path is unknown, as it is to an earlier release.
-func (h *Host) ClientWithout(path string) *wire.Client {
-	return wire.New("http://agent", withoutPath{h.socket(), path}, "unix:"+h.Name)
-}
-
-type withoutPath struct {
-	http.RoundTripper
-	path string
-}
-
-func (t withoutPath) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path == t.path {
-		r = r.Clone(r.Context())
-		r.URL.Path = "/v1/unknown"
-	}
-	return t.RoundTripper.RoundTrip(r)
-}
-
 // socket returns a transport to the local socket of the host's agent.
 func (h *Host) socket() http.RoundTripper {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -5,21 +5,9 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
-
-// backfillFromMessage sets the fields that agents up to release 0.4 do not send. It derives them from the messages of those
-// releases, which can no longer change.
-func backfillFromMessage(e *api.Error) {
-	if e.Code == api.CodeDenied && strings.Contains(e.Message, api.NoTokenAllows) {
-		e.NeedsRoot = true
-	}
-	if strings.Contains(e.Message, "join mesh as ") && strings.Contains(e.Message, "dial tcp") {
-		e.DialFailed = true
-	}
-}
 
 var httpStatusOf = map[api.Code]int{
 	api.CodeInvalid: http.StatusBadRequest, api.CodeNotYet: http.StatusNotImplemented,
@@ -53,22 +41,20 @@ func ParseError(body []byte) (*api.Error, bool) {
 	if json.Unmarshal(body, e) != nil || e.Message == "" {
 		return nil, false
 	}
-	backfillFromMessage(e)
 	return e, true
 }
 
 // readError decodes the error in a response.
 func readError(resp *http.Response) error {
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	e, ok := ParseError(body)
-	if !ok {
-		code := api.CodeInternal
-		if resp.StatusCode == http.StatusNotFound { // an older agent does not know the request
-			code = api.CodeNotFound
-		}
-		return api.Errorf(code, "agent answered %s", resp.Status)
+	if e, ok := ParseError(body); ok {
+		return e
 	}
-	return e
+	if resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed {
+		return api.Errorf(api.CodeNotFound, "the agent or the leader does not know this request (%s): "+
+			"if it runs an earlier release, upgrade it (ganglion hosts shows the versions)", resp.Status)
+	}
+	return api.Errorf(api.CodeInternal, "agent answered %s", resp.Status)
 }
 
 // NeedsRoot reports whether err denies a request that only root on a host may make.

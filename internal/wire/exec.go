@@ -22,8 +22,7 @@ const (
 	FrameStderr byte = 'e'
 	FrameEnd    byte = 'x' // the last frame, sent once: an ExecEnd as JSON
 
-	// FrameStartAs replaces FrameStart for an exec with Env or User, and holds a RunStart as JSON. A host of an earlier
-	// release refuses it, whereas it would silently ignore those fields in FrameStart.
+	// FrameStartAs replaces FrameStart for an exec with Env or User, and holds a RunStart as JSON.
 	FrameStartAs byte = 'a'
 )
 

@@ -118,7 +118,10 @@ func (aa *appsAPI) declare(r *http.Request, st *state.State, req api.ApplyReques
 	// another project, or retry a halted rollout.
 	if _, res := st.Apply(st.Revision()+1, cmd); res.Err == nil && !res.Changed {
 		return resp, nil
-	} else if parted := planner.VolumesDetachedByApply(st, intents); res.Err == nil && len(parted) > 0 && !req.PartVolumes {
+	} else if res.Err == nil {
+		resp.Parted = planner.VolumesDetachedByApply(st, intents)
+	}
+	if parted := resp.Parted; len(parted) > 0 && !req.PartVolumes {
 		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "apply: " + parted[0].String() + "; to go on anyway, see ganglion plan and say --yes"}
 	}
 

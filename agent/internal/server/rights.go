@@ -100,7 +100,7 @@ func (p routePermission) deniedf(format string, args ...any) error {
 	e := api.Errorf(api.CodeDenied, format, args...)
 	e.NeedsRoot = p.requiredTokenAccess() == ""
 	if e.NeedsRoot {
-		e.Message += "; " + api.NoTokenAllows + ", so run it as root on a host"
+		e.Message += "; no token allows this request, so run it as root on a host"
 	} else {
 		e.Message += "; ask for a token with more rights"
 	}

@@ -129,21 +129,11 @@ func (v *leaderView) appDataOnHost(st *state.State, h state.Host, now time.Time)
 	return out
 }
 
-// appDataFromHostReport lists the data of apps on a host, from its last report. For an agent that reports no
-// sizes, it lists the apps that have copies there.
+// appDataFromHostReport lists the data of apps on a host, from its last report.
 func (v *leaderView) appDataFromHostReport(state *state.State, h state.Host, now time.Time) (out []topology.AppData) {
 	r, ok := v.reports.Of(h.Name, now).LastKnown()
 	if !ok || r.HostID != h.ID {
 		return nil
-	}
-
-	if r.Removed == "" {
-		for _, p := range state.PlacementsOn(h.Name) {
-			if !slices.ContainsFunc(out, func(d topology.AppData) bool { return d.App == p.App }) {
-				out = append(out, topology.AppData{App: p.App, Host: h.Name, Bytes: -1})
-			}
-		}
-		return out
 	}
 
 	for _, st := range r.Stored {

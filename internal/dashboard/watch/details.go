@@ -49,7 +49,7 @@ func (w *watcher) followUsage(ctx context.Context) {
 	for wait := time.Second; ; wait = pollInterval(w.input()) {
 		reading, cancel := context.WithTimeout(ctx, readTimeout)
 		readTime := time.Now()
-		current, _ := w.client.Usage(reading) // ignore errors: older agents lack this API, and then no usage is shown
+		current, _ := w.client.Usage(reading) // after an error, no usage is shown
 		cancel()
 		rates, traffic := overview.ResourceUsageByCopy(before, current, readTime.Sub(previousTime)),
 			overview.TrafficRates(before, current, readTime.Sub(previousTime))

@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-
-	"github.com/klauspost/compress/zstd"
 )
 
 // LocalPackage is a package made of a local file or directory, ready to be pushed.
@@ -21,10 +19,9 @@ type LocalPackage struct {
 	Size   int64
 	Name   string // base name of the file or directory that the package was made from
 
-	file  *os.File
-	temp  bool
-	tree  *tree                                  // the names of the files in the package
-	write func(context.Context, io.Writer) error // writes the content as a tar; nil if an existing archive is used as it is
+	file *os.File
+	temp bool
+	tree *tree // the names of the files in the package
 }
 
 // PackPath makes a package of a path. An archive is used as it is. A directory or a plain file is packed reproducibly, so
@@ -59,8 +56,7 @@ func PackPathWithZipOption(ctx context.Context, path string, keepZipIntact bool)
 	case info.Mode().IsRegular():
 		err = l.loadFile(ctx, path, keepZipIntact)
 	case info.IsDir():
-		l.write = func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) }
-		err = l.pack(ctx, newGzipWriter)
+		err = l.pack(ctx, func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) })
 	default:
 		err = refused("the path is neither a file nor a directory")
 	}
@@ -75,11 +71,9 @@ func PackPathWithZipOption(ctx context.Context, path string, keepZipIntact bool)
 
 // PackTar makes a package of the tar that write produces. Close the package when done.
 func PackTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*LocalPackage, error) {
-	l := &LocalPackage{Name: name, write: write}
-	err := l.pack(ctx, newGzipWriter)
-	// Drop the tar writer. It is only kept for repacking in the first release's format, and this kind of package did not
-	// exist then.
-	if l.write = nil; err == nil {
+	l := &LocalPackage{Name: name}
+	err := l.pack(ctx, write)
+	if err == nil {
 		err = l.computeDigest(ctx)
 	}
 	if err == nil {
@@ -137,29 +131,7 @@ func (l *LocalPackage) loadFile(ctx context.Context, path string, keepZipIntact 
 	if err := f.Close(); err != nil {
 		return err
 	}
-	l.write = func(ctx context.Context, w io.Writer) error { return packFile(ctx, w, path, l.Name) }
-	return l.pack(ctx, newGzipWriter)
-}
-
-// RepackInLegacyFormat returns the same content packed in the legacy format (zstd) of ganglion's first release. An unchanged app that was
-// deployed with that release can then keep its digest and version. It returns nil if the package is a user's own archive.
-// The digest matches only while the zstd library writes the same bytes, which a test checks.
-func (l *LocalPackage) RepackInLegacyFormat(ctx context.Context) (*LocalPackage, error) {
-	if l.write == nil {
-		return nil, nil
-	}
-	e := &LocalPackage{Name: l.Name, write: l.write}
-	err := e.pack(ctx, func(w io.Writer) io.WriteCloser {
-		z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault)) // fails only for invalid options
-		return z
-	})
-	if err == nil {
-		err = e.computeDigest(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("pack %s as the first release did: %w", l.Name, err), e.Close())
-	}
-	return e, nil
+	return l.pack(ctx, func(ctx context.Context, w io.Writer) error { return packFile(ctx, w, path, l.Name) })
 }
 
 // checkNotNamedAsArchive refuses a file that is named like an archive but is not one, because packing it as a program
@@ -173,15 +145,15 @@ func checkNotNamedAsArchive(name string) error {
 	return nil
 }
 
-// pack writes a package to a temporary file.
-func (l *LocalPackage) pack(ctx context.Context, compress func(io.Writer) io.WriteCloser) error {
+// pack compresses the tar that write produces into a temporary file.
+func (l *LocalPackage) pack(ctx context.Context, write func(context.Context, io.Writer) error) error {
 	f, err := os.CreateTemp("", "ganglion-package-")
 	if err != nil {
 		return err
 	}
 	l.file, l.temp = f, true
-	z := compress(f)
-	return errors.Join(l.write(ctx, z), z.Close())
+	z := newGzipWriter(f)
+	return errors.Join(write(ctx, z), z.Close())
 }
 
 func (l *LocalPackage) computeDigest(ctx context.Context) error {

@@ -44,32 +44,23 @@ var webDir = map[string]string{"bin/web": "program", "etc/conf": "x = 1", "curre
 // version of every app that is declared with a directory.
 const goldenDigest = "sha256:520169abe7d782b2871e43464c058836938d0b55a47e0442f196bca6a624f46c"
 
-// firstDigest is that of webDir as the first release packed it.
-const firstDigest = "sha256:76ffe0d99abdc7b8fa58372c2dce7df813e5fead12bd1495342d5654f1bbb879"
-
-// An app that was declared with the first release keeps its package. If an update of the
-// compressor fails this test, the old form cannot be reproduced: delete RepackInLegacyFormat, and say
-// in the changelog that such apps get a new version at the next apply.
-func TestLegacyPackageFormatIsReproduced(t *testing.T) {
-	dir := t.TempDir()
-	write(t, dir, webDir)
-	if err := os.Chmod(filepath.Join(dir, "bin/web"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	e, err := prepare(t, dir).RepackInLegacyFormat(t.Context())
+// testdata/release-0.1.tar.zst is webDir as release 0.1 packed it.
+func TestPackageOfTheFirstReleaseUnpacks(t *testing.T) {
+	const digest = "sha256:76ffe0d99abdc7b8fa58372c2dce7df813e5fead12bd1495342d5654f1bbb879"
+	content, err := os.ReadFile("testdata/release-0.1.tar.zst")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.Close()
-	if e.Digest != firstDigest || e.Name != filepath.Base(dir) {
-		t.Errorf("%s is called %s", e.Digest, e.Name)
+	s := newStore(t)
+	if d := put(t, s, content); d != digest {
+		t.Fatalf("the package has the digest %s", d)
 	}
-	archive := filepath.Join(t.TempDir(), "web.tar.gz")
-	if err := os.WriteFile(archive, gzipped(t, makeTar(t, good...)), 0o600); err != nil {
+	dir, err := s.Unpack(t.Context(), digest, "")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if e, err := prepare(t, archive).RepackInLegacyFormat(t.Context()); e != nil || err != nil {
-		t.Errorf("an archive is packed: %v, %v", e, err)
+	if got := prepare(t, dir).Digest; got != goldenDigest {
+		t.Errorf("the unpacked files differ from webDir: they pack as %s", got)
 	}
 }
 

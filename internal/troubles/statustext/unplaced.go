@@ -10,8 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Unplaced returns the copies of an app for which the leader has found no host. Agents of earlier releases do not report
-// such copies.
+// Unplaced returns the copies of an app for which the leader has found no host.
 func Unplaced(st topology.AppStatus) (list []topology.CopyStatus) {
 	for _, cp := range st.Copies {
 		if cp.NoPlace != "" {

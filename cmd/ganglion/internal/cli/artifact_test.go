@@ -92,35 +92,6 @@ func TestApplyRefusesAPackageThatNoHostHas(t *testing.T) {
 	}
 }
 
-// An app that the first release declared with a local package keeps that package, and
-// with it its version, until the content changes.
-func TestUnchangedPackageKeepsItsLegacyFormatDigest(t *testing.T) {
-	dir, digest := site(t)
-	l, err := artifact.PackPath(t.Context(), filepath.Join(dir, "web"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	earlier, err := l.RepackInLegacyFormat(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer earlier.Close()
-	for _, c := range []struct{ has, want string }{
-		{string(earlier.Digest), string(earlier.Digest)}, {digest, digest}, {"sha256:other", digest},
-	} {
-		f := newFakeAgent(t)
-		f.answer("GET /v1/artifacts", []api.Artifact{{Digest: c.has, Apps: []string{"web"}}})
-		f.answer("POST /v1/plan", topology.Preview{})
-		if r := f.run("plan", dir); r.code != 0 {
-			t.Fatalf("%+v", r)
-		}
-		if _, body := f.request("/v1/plan"); strings.Count(string(body), c.want) != 2 {
-			t.Errorf("the mesh has %s: %s", c.has, body)
-		}
-	}
-}
-
 func TestPlanPushesNothing(t *testing.T) {
 	dir, digest := site(t)
 	f := newFakeAgent(t)

@@ -51,14 +51,13 @@ func printBackedUp(c *cli, saved []topology.CopyData, f *outputFormat) error {
 	return nil
 }
 
-// backUpMeshIfAllowed backs up the mesh's own state. It does nothing if the caller lacks the right, or the leader's
-// release is too old.
+// backUpMeshIfAllowed backs up the mesh's own state. It does nothing if the caller lacks the right.
 func backUpMeshIfAllowed(ctx context.Context, c *cli, f *outputFormat) error {
 	names, err := meshBackupTargets(ctx, c)
 	if err == nil {
 		_, err = backUpMesh(ctx, c, names, f)
 	}
-	if isCode(err, api.CodeDenied) || isCode(err, api.CodeNotFound) {
+	if isCode(err, api.CodeDenied) {
 		return nil
 	}
 	return err

@@ -143,6 +143,13 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	return exitCode(cmd, err)
 }
 
+// fieldUnknownToAgent returns the JSON field for which an agent of an earlier release refused a request.
+func fieldUnknownToAgent(err error) (field string, ok bool) {
+	_, rest, ok := strings.Cut(err.Error(), `read request: json: unknown field "`)
+	field, _, _ = strings.Cut(rest, `"`)
+	return field, ok && isCode(err, api.CodeInvalid)
+}
+
 // userErrorText returns the text of err for users. It explains the refusal of an older agent that does not know a field,
 // and says which command lists the valid names when an app or host is unknown.
 func userErrorText(err error) string {

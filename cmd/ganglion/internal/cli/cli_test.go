@@ -237,7 +237,7 @@ func TestRemovingAppsListsTheirData(t *testing.T) {
 		{App: "old", Host: "box2", Bytes: 120e6, Kept: "/var/lib/ganglion/removed/old", Until: until}, {App: "old", Host: "box3", Bytes: -1},
 	}
 	const named = "app old: 120 MB of data on box2, kept until 2026-12-29 in /var/lib/ganglion/removed/old\n" +
-		"app old: its data on box3 is deleted at once: the agent there is of an earlier release\n"
+		"app old: its volumes on box3 (size not known) are kept there for 7 days\n"
 	file := filepath.Join(t.TempDir(), "site.hcl")
 	if err := os.WriteFile(file, []byte(webHCL), 0o600); err != nil {
 		t.Fatal(err)

@@ -27,11 +27,8 @@ func printDataStayingOnHost(w io.Writer, list []topology.AppData) {
 }
 
 func keptDataLine(d topology.AppData) string {
-	if d.Kept == "" && d.Volume {
-		return fmt.Sprintf("app %s: its volumes on %s (size not known) are kept there for 7 days", d.App, d.Host)
-	}
 	if d.Kept == "" {
-		return fmt.Sprintf("app %s: its data on %s is deleted at once: the agent there is of an earlier release", d.App, d.Host)
+		return fmt.Sprintf("app %s: its volumes on %s (size not known) are kept there for 7 days", d.App, d.Host)
 	}
 	return fmt.Sprintf("app %s: %s of data on %s, kept until %s in %s", d.App, appDataSizeText(d), d.Host, d.Until.Format("2006-01-02"), d.Kept)
 }

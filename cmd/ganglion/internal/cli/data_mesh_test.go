@@ -117,6 +117,16 @@ func TestRollbackWarnsOfVolumeFilesLeftBehind(t *testing.T) {
 	})
 }
 
+func TestApplyWithYesWarnsOfVolumeFilesLeftBehind(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(filesApp("/srv/a"))
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "1"), "apply -")
+		fillVolumes(t, m)
+		expect(t, m, 0, `parted from files of its volume "files"`, declared(t, filesApp(""), "2"), "apply - --yes")
+	})
+}
+
 func TestAutomaticRollbackWarnsOfFilesLeftBehind(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()

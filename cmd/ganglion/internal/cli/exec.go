@@ -156,9 +156,6 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 		begin = e.cli.mesh().Run
 	}
 	out, err := begin(ctx, t.String(), r)
-	if e.startFrameKind() == wire.FrameStartAs && isStartFrameUnknownToAgent(err) {
-		err = errors.New("the host of the copy runs an earlier release, which knows neither --user nor --env; upgrade it, or use ganglion run")
-	}
 	if err != nil {
 		return &exitError{exitNotRun, fmt.Errorf("%s %s: %w", e.verb, t, err)}
 	}

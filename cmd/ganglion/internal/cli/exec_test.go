@@ -23,7 +23,7 @@ func execAgent(t *testing.T, end api.ExecEnd) (addr string) {
 	}
 	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/exec/web" {
-			http.NotFound(w, r) // like an earlier release, which does not read the body
+			http.NotFound(w, r) // without reading the body
 			return
 		}
 		_ = http.NewResponseController(w).EnableFullDuplex()
@@ -77,7 +77,8 @@ func TestExecCommandRunsAProgramInACopy(t *testing.T) {
 		{
 			"exec api x", api.ExecEnd{}, result{
 				exitNotRun, "",
-				"exec api: the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)\n",
+				"exec api: the agent or the leader does not know this request (404 Not Found): " +
+					"if it runs an earlier release, upgrade it (ganglion hosts shows the versions)\n",
 			},
 		},
 	} {
@@ -95,16 +96,6 @@ func TestExecCommandRunsAProgramInACopy(t *testing.T) {
 	} {
 		if got := (invocation{}).run(t, strings.Fields(args)...); got.code != exitUsage || !strings.Contains(got.firstLine(), line) {
 			t.Errorf("%s: %+v, want %s", args, got, line)
-		}
-	}
-}
-
-// A host of an earlier release must not run the command as the wrong user.
-func TestExecWithUserOrEnvIsRefusedByAnOlderAgent(t *testing.T) {
-	for _, flag := range []string{"-uroot", "-eA=b"} {
-		got := (invocation{env: map[string]string{"GANGLION_ADDR": execAgent(t, api.ExecEnd{})}}).run(t, "exec", flag, "web", "id")
-		if got.code != exitNotRun || !strings.Contains(got.errs, "knows neither --user nor --env") {
-			t.Errorf("%s: %+v", flag, got)
 		}
 	}
 }

@@ -166,17 +166,12 @@ func (l *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, q
 		return usagef("logs: --local -f follows one copy; name it: %s", list[0].ID)
 	}
 	if len(list) > 1 {
-		err := l.printChunks(l.cli.mesh().Local().Logs(ctx, l.target.app, query))
-		if !isCode(err, api.CodeNotFound) { // an agent of an earlier release can read only one copy at a time, as done below
-			return err
-		}
+		return l.printChunks(l.cli.mesh().Local().Logs(ctx, l.target.app, query))
 	}
-	for _, cp := range list {
-		if err := l.printChunks(l.cli.mesh().Local().Logs(ctx, cp.ID, query)); err != nil {
-			return err
-		}
+	if len(list) == 0 {
+		return nil
 	}
-	return nil
+	return l.printChunks(l.cli.mesh().Local().Logs(ctx, list[0].ID, query))
 }
 
 // printChunks prints a stream of log chunks until it ends, or until writing fails.

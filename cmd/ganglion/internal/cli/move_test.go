@@ -56,11 +56,6 @@ func TestMoveCommandTracksTheDataTransfer(t *testing.T) {
 			t.Errorf("%s: %+v, want exit %d, %q", c.args, got, c.code, c.text)
 		}
 	}
-	f := newFakeAgent(t)
-	f.answer("POST /v1/apps/redis/move", api.Errorf(api.CodeNotFound, `act on app redis: no such action "move"`))
-	if got := f.run("move", "redis", "box3"); got.code != 1 || !strings.Contains(got.errs, "of an earlier release") {
-		t.Errorf("an old agent: %+v", got)
-	}
 }
 
 func TestDrainMovesData(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -37,9 +36,6 @@ func natsCommand(c *cli) *cobra.Command {
 		}
 
 		seen := map[string]bool{}
-		for i, u := range n.URLs {
-			n.URLs[i] = passwords.PublicURL(u) // strip the passwords that agents of the first release include in URLs
-		}
 		n.URLs = slices.DeleteFunc(n.URLs, func(u string) bool {
 			again := seen[u]
 			seen[u] = true
@@ -93,8 +89,6 @@ func natsSubscribeCommand(ctx context.Context, c *cli, n api.NATS) (line string,
 	case len(urls) == 0:
 		return "", nil, errors.New("list NATS servers: none is known to this agent at the moment; " +
 			"events stay on the hosts (ganglion events) and are published when one is")
-	case len(n.Patterns) == 0 && n.Subjects != "":
-		return "", nil, errors.New("make a command for the nats tool: the agent is of an earlier release; upgrade it")
 	case len(n.Patterns) == 0:
 		return "", nil, errors.New("make a command for the nats tool: the token covers no app yet; apply one first")
 	case !n.Embedded:

@@ -17,7 +17,6 @@ func TestNATSCommandPrintsHowToSubscribe(t *testing.T) {
 			"nats sub -s nats://127.0.0.1:4222 --no-context 'ganglion.main.>'\n", ""},
 		{api.NATS{URLs: []string{"tls://u:s3cret@a:1", "tls://b:1"}, Patterns: all, CAFile: "/etc/$ca.pem", CredsFile: "/etc/u.creds"},
 			"nats sub -s tls://a:1,tls://b:1 --tlsca '/etc/$ca.pem' --creds /etc/u.creds 'ganglion.main.>'\n", "NATS_PASSWORD"},
-		{api.NATS{URLs: []string{"nats://a:1"}, Embedded: true, Subjects: all[0]}, "", "earlier release"},
 		{api.NATS{URLs: []string{"tls://a:1"}, Embedded: true, Access: api.NATSByCertificate}, "", "covers no app"},
 	} {
 		f := newFakeAgent(t)

@@ -92,7 +92,7 @@ web/1  h2    -      fd00::1
 `},
 		{"token create", "/v1/tokens", api.Token{Token: "mesh1.x.agent.y.z", Role: "agent"}, "\nmesh1.x.agent.y.z\n"},
 		{
-			"nats", "/v1/nats", api.NATS{URLs: []string{"nats://a:1", "nats://a:1", "nats://u:s3cret@b:2"}, Subjects: "ganglion.main.>"},
+			"nats", "/v1/nats", api.NATS{URLs: []string{"nats://a:1", "nats://a:1", "nats://u@b:2"}, Subjects: "ganglion.main.>"},
 			"\nnats://a:1\nnats://u@b:2\n",
 		},
 		{"init --name lab", "/v1/init", api.InitResponse{Name: "lab", Seed: "10.0.0.1:7947", Token: "mesh1.t"}, `
@@ -315,7 +315,6 @@ func TestRestartOfAScheduledJobReportsTheOutcomeOfTheNewRun(t *testing.T) {
 	}{
 		{status(9, topology.RunDone, "exit 0 after 1s"), 0, "web: restarted; its run is done: exit 0 after 1s\n"},
 		{status(9, topology.RunFailed, "no db (exit 1, 6 starts)"), 1, "restart web: its run has failed: no db (exit 1, 6 starts)\n"},
-		{status(0, topology.RunDone, ""), 0, "web: restarted\n"}, // a leader of an earlier release
 	} {
 		f := newFakeAgent(t)
 		f.answer("POST /v1/apps/web/restart", api.ApplyResponse{Revision: 7})

@@ -248,33 +248,3 @@ func TestMoveFromMirrorsNamesTheCopiesThatStayDown(t *testing.T) {
 		}
 	})
 }
-
-func TestProjectCommandsWorkWithALeaderWithoutBatchSupport(t *testing.T) {
-	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", "volumes: [uploads:/up]"))
-		writeFile(t, filepath.Join(m.Hosts[0].CopyDir("shop-web/0"), "volumes/uploads/photo"), "a photo")
-		virtual.Sleep(2 * time.Minute) // the host reports that the volume has files
-
-		earlier := m.Hosts[0].ClientWithout("/v1/batch")
-		keepsProcesses(t, m, "shop-db shop-web", func() { expectAs(t, earlier, 1, "say --yes", "rollback shop/") })
-		expectAs(t, earlier, 0, "the data of shop-db may depend on the present one", "rollback shop/ --yes")
-		expectAs(t, earlier, 0, "shop-db: stopped", "stop shop/")
-		if left := m.Hosts[0].Kernel().Running(); len(left) > 0 {
-			t.Errorf("still running: %+v", left)
-		}
-		expectAs(t, earlier, 0, "shop-web: started", "start shop/")
-		wantPassword(t, m, "first", "shop-db", "shop-web")
-	})
-}
-
-// The fake agent knows no batches, like a leader of an earlier release.
-func TestProjectCommandThatFailsMidwayListsDoneAndRemainingApps(t *testing.T) {
-	f := newFakeAgent(t)
-	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}, {App: "c", Set: "shop"}}})
-	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b"}, {Name: "c"}}})
-	f.answers("POST /v1/apps/{app}/stop", api.ApplyResponse{}, api.Errorf(api.CodeRejected, "not now"))
-	if got := f.run("stop", "shop", "--detach"); got.code != 1 || !strings.Contains(got.errs, "already done: stop a; left to do: stop b, stop c") {
-		t.Errorf("%+v", got)
-	}
-}

@@ -95,8 +95,8 @@ func candidatesText(apps []api.SetApp) string {
 
 var resolvableNamePattern = lazyregexp.New(`^\w[\w.-]{0,127}(/|/\w[\w.-]{0,127}(/\d{1,9})?)?$`)
 
-// resolveName resolves an argument to an app, a copy or a project of the mesh. If the lookup finds nothing, as with a
-// leader of an earlier release, the argument is taken as an app name, so that the command itself reports the problem.
+// resolveName resolves an argument to an app, a copy or a project of the mesh. If the lookup finds nothing, the
+// argument is taken as an app name, so that the command itself reports the problem.
 func (c *cli) resolveName(ctx context.Context, operation, typed string, allowProject bool) (appSelection, error) {
 	var s appSelection
 	if resolvableNamePattern().MatchString(typed) {

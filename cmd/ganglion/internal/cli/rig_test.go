@@ -103,6 +103,11 @@ func (f *fakeAgent) answers(pattern string, values ...any) {
 	})
 }
 
+// answerBatch makes the agent answer each batch with the results of its operations.
+func (f *fakeAgent) answerBatch(results ...any) {
+	f.answer("POST /v1/batch", map[string]any{"results": results})
+}
+
 // hangUp is an answer that breaks off the connection.
 type hangUp struct{}
 

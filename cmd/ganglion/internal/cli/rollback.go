@@ -144,7 +144,7 @@ func (c *rollbackCmd) printRollback(ctx context.Context, app string, resp api.Ro
 		if resp.Earlier != "" {
 			fmt.Fprintf(c.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
 		}
-	case resp.From == "" || resp.From == version: // an earlier release omits From, or the app was already rolling back to this version
+	case resp.From == version: // the app was already rolling back to this version
 		fmt.Fprintf(c.cli.out, "%s goes back to version %s\n", app, version)
 	default:
 		fmt.Fprintf(c.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)

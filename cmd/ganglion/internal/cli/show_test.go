@@ -57,9 +57,8 @@ func TestShowPrintsDeclarationsThatApplyAccepts(t *testing.T) {
 // of 404.
 func TestCLIAdvisesAnUpgradeIfTheAgentLacksAnAPIEndpoint(t *testing.T) {
 	f := newFakeAgent(t)
-	f.answer("POST /v1/apps/web/scale", api.Errorf(api.CodeNotFound, `act on app web: no such action "scale"`))
 	for _, args := range [][]string{{"show", "web"}, {"scale", "web", "3"}} {
-		if got := f.run(args...); got.code != 1 || !strings.Contains(got.firstLine(), "upgrade the agents first") {
+		if got := f.run(args...); got.code != 1 || !strings.Contains(got.firstLine(), "upgrade it (ganglion hosts") {
 			t.Errorf("%v: %+v", args, got)
 		}
 	}
@@ -122,10 +121,9 @@ func TestRollbackNamesBothVersions(t *testing.T) {
 			api.RollbackResponse{ApplyResponse: api.ApplyResponse{Versions: map[string]string{"web": "a"}}, From: "a", GivenUp: "b", Why: "it failed", Earlier: "0"},
 			"nothing to roll back: version b of web was given up already, for version a: it failed\nan earlier version: ganglion rollback web --to 0\n",
 		},
-		"earlier agent": {api.ApplyResponse{Versions: map[string]string{"web": "a"}}, "web goes back to version a\nweb a runs and is ready\n"},
 	} {
 		f := newFakeAgent(t)
-		f.answer("POST /v1/apps/web/rollback", tc.answer)
+		f.answerBatch(tc.answer)
 		f.answer("GET /v1/status", steady)
 		got := f.run("rollback", "web")
 		if got.code != 0 {

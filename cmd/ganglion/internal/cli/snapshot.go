@@ -191,7 +191,7 @@ func addMeshKeys(ctx context.Context, c *cli, b *state.Backup) error {
 	}
 
 	if !hasSecrets {
-		keys.Keys.SecretKeys = nil // omit the unused keys, so that an earlier release can read the file
+		keys.Keys.SecretKeys = nil // the file has nothing that they decrypt
 	}
 	b.State, err = b.State.WithKeys(keys.Keys)
 	return err

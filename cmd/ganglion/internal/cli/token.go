@@ -77,7 +77,7 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 			return c.printJSON(t)
 		}
 		fmt.Fprintln(c.out, t.Token)
-		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, tokenNote(req, t)))
+		fmt.Fprintln(c.errs, c.colour(c.errIsTerminal, dim, tokenNote(t)))
 		return nil
 	}
 	return cmd
@@ -108,13 +108,10 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 }
 
 // tokenNote says when a new token expires and how to use it.
-func tokenNote(req api.TokenRequest, t api.Token) string {
+func tokenNote(t api.Token) string {
 	note := "The token never expires."
-	switch {
-	case t.Expires != nil:
+	if t.Expires != nil {
 		note = "The token expires at " + localTimeText(*t.Expires) + "."
-	case req.TTL == "":
-		note = "The token never expires, because the mesh still allows voters of an earlier release. Once all voters are upgraded, --ttl sets an end."
 	}
 	if t.Role == trust.RoleOperator {
 		note += " Its holder runs: ganglion login HOST --token TOKEN"

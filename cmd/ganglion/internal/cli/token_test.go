@@ -26,10 +26,4 @@ func TestTokenCommands(t *testing.T) {
 			t.Errorf("%s: %+v", c.args, got)
 		}
 	}
-	if _, body := f.request("/v1/tokens"); len(body) > 0 || string(f.body[0]) != `{"role":"agent"}` {
-		t.Errorf("an earlier release would refuse the plain request %s", f.body[0])
-	}
-	if got := f.run("token", "revoke", "old"); got.code != 1 || !strings.Contains(got.errs, "earlier release") {
-		t.Errorf("revoke at an agent without the route: %+v", got)
-	}
 }

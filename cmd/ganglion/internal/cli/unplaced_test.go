@@ -49,7 +49,7 @@ func TestDrainAsksBeforeStoppingUnplaceableCopies(t *testing.T) {
 		{"yes", "y\n", true, nil, 0, `{"stop":true}`, named},
 		{"no", "n\n", true, nil, 1, "", named},
 		{"--yes", "", false, []string{"--yes"}, 0, `{"stop":true}`, named},
-		{"a script", "", false, nil, 0, "", "web/2 has no other host: port 80 is taken\n"},
+		{"a script", "", false, nil, 0, "{}", "web/2 has no other host: port 80 is taken\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			f := newFakeAgent(t)
