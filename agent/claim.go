@@ -44,7 +44,7 @@ func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error
 	if err := cmp.Or(api.Invalid(a.cfg.checkName()), checkClockAfterBuild(time.Now(), a.cfg.Built)); err != nil {
 		return nil, err
 	}
-	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.seams().CertificateLifetime())
+	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.seams().Release().Level, a.cfg.seams().CertificateLifetime())
 	if err != nil {
 		return nil, err
 	}

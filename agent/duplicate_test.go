@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -80,7 +81,7 @@ func TestClonedHostReusesItsKeyWhenRetryingAJoinUnderOneName(t *testing.T) {
 // Of two commands that give a cloned machine an identity, only the first is carried out, even if
 // the agent is already stopping when the second runs.
 func TestCloneGetsOnlyOneNewIdentity(t *testing.T) {
-	id, _, err := enrolment.NewMesh("m", "h1", trust.HostLife)
+	id, _, err := enrolment.NewMesh("m", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 func TestWarningAppearsBeforeTheMeshCACertificateExpires(t *testing.T) {
-	id, _, err := enrolment.NewMesh("test", "h1", trust.HostLife)
+	id, _, err := enrolment.NewMesh("test", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ends := time.Now().Add(trust.LongLife)
+	ends := time.Now().AddDate(0, 0, 10*365)
 	if note := caExpiryWarning(id, ends.Add(-caExpiryWarningPeriod-time.Hour)); note != "" {
 		t.Errorf("too early: %s", note)
 	}

@@ -324,8 +324,7 @@ func portTable(t *testing.T, h *host, columns []column) string {
 	probes := []probe{
 		{name: "mesh: join and login", addr: h.addr(), proto: trust.ALPNJoin, send: "\x00\x00\x00\x02{}", want: "error"},
 		{name: "mesh: API, see below", addr: h.addr(), proto: trust.ALPNH2, send: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", want: "\x04"},
-		{name: "mesh: Raft", addr: h.addr(), proto: trust.ALPNRaftProved, hello: "raft call", send: appendEntries, want: "protocol version"},
-		{name: "mesh: Raft of earlier releases", addr: h.addr(), proto: trust.ALPNRaft, send: appendEntries, want: "protocol version"},
+		{name: "mesh: Raft", addr: h.addr(), proto: trust.ALPNRaft, hello: "raft call", send: appendEntries, want: "protocol version"},
 		{name: "mesh: renewal and gossip keys", addr: h.addr(), proto: trust.ALPNKeys, hello: "keys request", want: "{"},
 		{name: "mesh: NATS", addr: h.addr(), proto: trust.ALPNNATS, send: ping, want: "PONG"},
 		{name: "NATS, with TLS", addr: at(ports.NATS), plain: true, send: ping, want: "PONG"},

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -45,7 +44,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 		m.ports.Mesh = tcpAddr.Port
 	}
 	m.mux, err = trust.NewMux(trust.MuxConfig{
-		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaftProved, trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNKeys, trust.ALPNJoin),
+		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNKeys, trust.ALPNJoin),
 		Logger: m.log, Slowdown: m.load.SlowdownFactor,
 	})
 	if err != nil {
@@ -54,7 +53,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.self.Port, m.connections = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
 	m.connections.Slowdown = m.load.SlowdownFactor
 
-	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(state.Level)}
+	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(int(m.cfg.seams().Release().Level))}
 	tags[mesh.TagArch] = m.cfg.seams().Architecture()
 	if m.cfg.Version != "" {
 		// truncated, because all gossip tags together must fit in 512 bytes

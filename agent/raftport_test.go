@@ -36,25 +36,22 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 	}
 	const unlisted = "00000000-0000-4000-8000-000000000000"
 	for _, c := range []struct {
-		name, proto, server string
-		from                *meshMember
-		authority           trust.Authority
-		admitted            bool
+		name, server string
+		from         *meshMember
+		authority    trust.Authority
+		admitted     bool
 	}{
-		{"the server itself", trust.ALPNRaftProved, h1.raft.ServerID(), h1, hosts[0].authority(), true},
-		{"the earlier protocol", trust.ALPNRaft, "", h2, trust.Authority{}, false},
-		{"no seal", trust.ALPNRaftProved, unlisted, h2, trust.Authority{}, false},
-		{"a former server", trust.ALPNRaftProved, unlisted, h2, hosts[0].authority(), false},
-		{"the id of another host", trust.ALPNRaftProved, h1.raft.ServerID(), h2, hosts[0].authority(), false},
+		{"the server itself", h1.raft.ServerID(), h1, hosts[0].authority(), true},
+		{"no seal", unlisted, h2, trust.Authority{}, false},
+		{"a former server", unlisted, h2, hosts[0].authority(), false},
+		{"the id of another host", h1.raft.ServerID(), h2, hosts[0].authority(), false},
 	} {
-		conn, err := c.from.connections.Dial(t.Context(), h1.self.Addr(), c.proto)
+		conn, err := c.from.connections.Dial(t.Context(), h1.self.Addr(), trust.ALPNRaft)
 		if err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
 		conn.SetDeadline(time.Now().Add(5 * time.Second))
-		if c.proto == trust.ALPNRaftProved {
-			trust.Send(conn.(*tls.Conn), c.authority, "raft call", map[string]string{"server": c.server})
-		}
+		trust.Send(conn.(*tls.Conn), c.authority, "raft call", map[string]string{"server": c.server})
 		if _, err = conn.Read(make([]byte, 1)); c.admitted != (err == nil) || os.IsTimeout(err) {
 			t.Errorf("%s: %v; admitted: want %t", c.name, err, c.admitted)
 		}
@@ -66,11 +63,13 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := make(chan struct{})
+	served, claimed := make(chan struct{}), make(chan string, 1)
 	defer func() { impostor.Close(); <-served }()
 	go func() {
 		defer close(served)
 		for conn, err := impostor.Accept(); err == nil; conn, err = impostor.Accept() {
+			h2.self.Identity.ReceiveAndVerify(conn.(*tls.Conn), "raft call", new(map[string]any))
+			trust.Send(conn.(*tls.Conn), trust.Authority{}, "raft answer", map[string]string{"server": <-claimed})
 			io.Copy(io.Discard, conn)
 			conn.Close()
 		}
@@ -78,6 +77,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 	port := mesh.NewRaftPort(h1.mux, h1.connections)
 	port.Roster = h1.roster
 	for server, want := range map[string]string{h1.raft.ServerID(): "belongs to another host", unlisted: "has not proved"} {
+		claimed <- server
 		conn, err := port.NewStreamLayer().Dial(server, impostor.Addr().String(), 5*time.Second)
 		if err == nil {
 			conn.Close()

@@ -14,7 +14,7 @@ import (
 // TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh: without a leader, a host accepts only an order with the
 // seal of the mesh.
 func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
-	id, cmds, err := enrolment.NewMesh("main", "h1", trust.HostLife)
+	id, cmds, err := enrolment.NewMesh("main", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestOrderToStopARaftServerNeedsTheSignatureOfTheMesh(t *testing.T) {
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	_, foreign, err := enrolment.NewMesh("main", "h1", trust.HostLife)
+	_, foreign, err := enrolment.NewMesh("main", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

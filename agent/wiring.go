@@ -52,6 +52,7 @@ func (m *meshMember) buildMeshClients() {
 		Self:      m.self,
 		Pool:      m.pool,
 		Port:      m.raftPort,
+		Release:   m.cfg.seams().Release(),
 		Notes:     m.warnings,
 		Committed: m.metricsServer.observeCommit,
 		Slowdown:  m.load.LocalSlowdownFactor,

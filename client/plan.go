@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
 )
@@ -60,6 +61,7 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	}
 	defer dep.Close()
 
+	b.State = b.State.RaisedToFloor()
 	dep.images.mesh = admit.ImagesOf(b.State, b.Seen)
 	if err := dep.images.resolveAll(ctx, &dep.decl.Intents); err != nil {
 		return Preview{}, err
@@ -76,7 +78,7 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 		return Preview{}, why
 	}
 
-	change, err := admit.WhatIfOf(dep.applyRequest(what), b.State.DisambiguateCronDays(in), b.Voters)
+	change, err := admit.WhatIfOf(dep.applyRequest(what), state.DisambiguateCronDays(in), b.Voters)
 	if err != nil {
 		return Preview{}, err
 	}

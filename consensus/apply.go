@@ -19,8 +19,8 @@ const proposeTimeout = 10 * time.Second
 //
 // ErrUnknownOutcome means that the command may have been committed, so the caller must read the state before it
 // retries. With every other error nothing was proposed. *NotLeaderError: ask another server. ErrStopped: the node is
-// not running. *state.FeatureTooNewError: some voter may not understand the command. ErrNoEncoding: the command can
-// never be proposed. The error of ctx: the context ended first.
+// not running. *state.FeatureTooNewError and *FloorError: some voter may not understand the command. ErrNoEncoding: the
+// command can never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd state.Command) (state.Result, error) {
 	before, given := n.State(), cmd
 	cmd = before.FillInComputedFields(given)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
 // Limits and defaults of Config.
@@ -75,6 +77,9 @@ type Config struct {
 	// when the factor changes. It may be nil, and must not block.
 	Slowdown func() int
 
+	// Release describes the commands that this server understands. The default is state.ThisRelease.
+	Release state.SupportedFeatures
+
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
 	HeartbeatEvery time.Duration // how often an idle leader commits a no-op to test its log; default 10 min
 	StuckAfter     time.Duration // Run fails if the leader cannot commit a no-op entry within this time; default 10 s
@@ -84,6 +89,10 @@ type Config struct {
 }
 
 func (c *Config) validate() error {
+	if c.Release.Level == 0 {
+		c.Release = state.ThisRelease()
+	}
+
 	var errs []error
 	if c.Dir == "" {
 		errs = append(errs, errors.New("dir is missing"))

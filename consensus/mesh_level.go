@@ -37,17 +37,18 @@ type levelTracker struct {
 	common     uint   // highest mesh level (log format version) that every server supports
 	since      time.Time
 	recordedAt time.Time
+	blocking   []BlockingVoter // the servers that keep the mesh below the floor
 }
 
 // recordCommonLevel stores the highest mesh level that all servers support now. It reports whether that level has been stable for
 // long enough to raise the mesh to it.
-func (l *levelTracker) recordCommonLevel(term uint64, commonLevel uint, now time.Time) bool {
+func (l *levelTracker) recordCommonLevel(term uint64, commonLevel uint, blocking []BlockingVoter, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term || l.common != commonLevel {
 		l.term, l.common, l.since = term, commonLevel, now
 	}
-	l.recordedAt = now
+	l.recordedAt, l.blocking = now, blocking
 	return now.Sub(l.since) >= levelStableFor
 }
 
@@ -60,6 +61,15 @@ func (l *levelTracker) levelInTerm(term uint64) (commonLevel uint, recordedAt ti
 		return 0, time.Time{}
 	}
 	return l.common, l.recordedAt
+}
+
+func (l *levelTracker) blockingVotersInTerm(term uint64) []BlockingVoter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term != term {
+		return nil
+	}
+	return l.blocking
 }
 
 // RequireFeatureLevel returns an error if some voter's release is too old for the command. If all voters support the command, it
@@ -76,6 +86,10 @@ func (n *Node) RequireFeatureLevel(ctx context.Context, cmd state.Command) error
 // support the required level. A server may just have been upgraded, so it first waits until the servers' levels have been
 // read later than freshAfter, or until the timeout.
 func (n *Node) ensureMeshLevel(ctx context.Context, cmd state.Command, freshAfter time.Time, timeout time.Duration) error {
+	if err := n.ensureFloor(ctx, cmd, freshAfter, timeout); err != nil {
+		return err
+	}
+
 	release := n.machine.release
 	err := release.CheckCommand(cmd, n.State().FeatureLevel())
 	var above *state.FeatureTooNewError

@@ -79,7 +79,7 @@ func TestRaftFeatureLevelRisesAfterAllVotersHaveSupportedItForADay(t *testing.T)
 		{2, 1, levelStableFor, false}, {2, 1, levelStableFor, true},
 	} {
 		now = now.Add(c.after)
-		if got := l.recordCommonLevel(c.term, c.all, now); got != c.want {
+		if got := l.recordCommonLevel(c.term, c.all, nil, now); got != c.want {
 			t.Errorf("term %d, level %d, %s later: rested %v", c.term, c.all, c.after, got)
 		}
 		if all, noted := l.levelInTerm(c.term); !noted.Equal(now) || all != c.all {

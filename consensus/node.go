@@ -67,7 +67,7 @@ func New(cfg Config) (*Node, error) {
 		disk: newDiskSpaceMonitor(cfg.Dir, cfg.LowSpace, cfg.Reserve),
 	}
 	n.advertiseAddr.Store(&cfg.Addr)
-	n.machine = &fsm{publishedState: newPublishedState(), release: state.ThisRelease(), halt: n.fatal.set}
+	n.machine = &fsm{publishedState: newPublishedState(), release: cfg.Release, halt: n.fatal.set}
 	if err := n.open(); err != nil {
 		return nil, err
 	}

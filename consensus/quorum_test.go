@@ -200,7 +200,7 @@ func TestVotersGrowWithTheMesh(t *testing.T) {
 		r.found("h1")
 		r.start("h2")
 		r.tendUntil(20*time.Second, "one voter for two hosts", func(p VoterPlan) bool {
-			return p.Target == 1 && p.Voters == 1 && p.Step.Kind == StepNone && slices.Equal(p.Stop, []string{"h2"})
+			return p.Target == 1 && p.Voters == 1 && p.Step.Kind == StepNone && len(p.Start)+len(p.Stop) == 0
 		})
 		began := time.Now()
 		r.start("h3")

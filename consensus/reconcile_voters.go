@@ -54,7 +54,12 @@ func (n *Node) ReconcileVoters(ctx context.Context, candidates []Candidate) (Vot
 	if len(candidates) == 0 {
 		return plan, nil // no host is enrolled yet, so there is nothing to base a change on
 	}
-	if stable := n.levels.recordCommonLevel(r.CurrentTerm(), plan.Level, input.now); stable && plan.Level > input.level {
+	blocking := blockingVoters(n.State(), input)
+	stable := n.levels.recordCommonLevel(r.CurrentTerm(), plan.Level, blocking, input.now)
+	if input.level < input.floor && len(blocking) == 0 {
+		return plan, n.raiseMeshLevel(ctx, input.floor)
+	}
+	if stable && plan.Level > input.level {
 		return plan, n.raiseMeshLevel(ctx, plan.Level)
 	}
 	if plan.Step.Kind == StepNone || !n.voterReconcile.hasStepDelayPassed(plan.Step, input.now) {
@@ -123,7 +128,7 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 	}
 
 	input := policyInput{
-		self: n.id, now: now, level: n.State().FeatureLevel(), stability: n.cfg.Stability,
+		self: n.id, now: now, level: n.State().FeatureLevel(), floor: n.floorOf(n.State()), stability: n.cfg.Stability,
 		servers: configuredServers(r), candidates: candidates, contacts: map[string]replicationStatus{},
 	}
 	members := map[string]bool{}

@@ -98,6 +98,7 @@ type policyInput struct {
 	now        time.Time
 	stability  time.Duration // Config.Stability: how long a failure must last before a server is replaced
 	level      uint          // the current mesh level
+	floor      uint          // the level that the mesh must reach
 	servers    []server
 	candidates []Candidate
 	contacts   map[string]replicationStatus // replication status of the other servers, by server id
@@ -190,7 +191,7 @@ func newVoterPolicy(input policyInput) voterPolicy {
 	}
 
 	policy.target = state.TargetVoters(len(hosts))
-	if len(hosts) == 2 && input.level >= state.RetentionLevel {
+	if len(hosts) == 2 {
 		// A two-host mesh has one voter. Run a non-voter on the other host, so that a copy of the log survives the loss of
 		// the voter.
 		policy.spare = 1
@@ -489,7 +490,7 @@ func (policy *voterPolicy) missingServers() int {
 
 // isEligible reports whether a host may run a server.
 func (policy *voterPolicy) isEligible(c Candidate) bool {
-	return c.Alive && !c.Leaving && c.Unreachable.IsZero() && c.Level >= policy.level
+	return c.Alive && !c.Leaving && c.Unreachable.IsZero() && c.Level >= max(policy.level, policy.floor)
 }
 
 func (policy *voterPolicy) canAdd(c Candidate) bool {

@@ -388,9 +388,13 @@ func (w *world) settle(t *rapid.T) {
 		}
 	}
 	want := state.TargetVoters(w.roster())
+	servers := want
+	if w.roster() == 2 && w.open() == 2 { // the second host follows the log, if the voter can reach it
+		servers++
+	}
 	all, up := w.voters(func(id string) bool { return w.up(id) && w.holder(id).open() })
-	if quiet <= 30 || all != want || up != want || len(w.conf) != want {
-		t.Fatalf("at rest: %v; %d voters, %d well, %d servers; want %d of each\n%+v", quiet > 30, all, up, len(w.conf), want, w.conf)
+	if quiet <= 30 || all != want || up != want || len(w.conf) != servers {
+		t.Fatalf("at rest: %v; %d voters, %d well, %d servers; want %d voters and %d servers\n%+v", quiet > 30, all, up, len(w.conf), want, servers, w.conf)
 	}
 }
 
@@ -507,7 +511,8 @@ func TestVoterPolicyChoosesTheNextMembershipChange(t *testing.T) {
 		{"demoted", hostsOf(4, 4, 4).kill(4, 11*time.Second), "demote [s4]"},
 		{"dead, nobody to replace it", hostsOf(3, 3, 3).kill(3, time.Hour), " []"},
 		{"two hosts left of three", hostsOf(2, 2, 2), "demote [s2]"},
-		{"no vote, not needed", hostsOf(2, 2, 1), "remove [s2]"},
+		{"no vote, but it follows the log", hostsOf(2, 2, 1), " []"},
+		{"no vote, not needed", hostsOf(4, 4, 3), "remove [s4]"},
 		{"one of three leaves", hostsOf(3, 3, 3).leave(3), "demote [s3]"},
 		{"demoted, it leaves", hostsOf(3, 3, 2).leave(3), "remove [s3]"},
 		{"one of two leaves and leads", hostsOf(2, 2, 2).leave(1), "transfer [s2]"},

@@ -1,7 +1,6 @@
 package intent
 
 import (
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -40,37 +39,3 @@ func (f field) checkEnvName(name string, r Run) bool {
 }
 
 func isSetByAgent(name string) bool { return strings.HasPrefix(name, "PORT_") || name == "STATE_DIR" }
-
-// The numbers of environment variables and secrets that older releases allow; see App.WideForms.
-const (
-	legacyMaxEnv     = 256
-	legacyMaxSecrets = 64
-)
-
-// WideForms reports whether the app uses a setting that older releases refuse: an unusual variable name or stop signal, a
-// large number of variables or secrets, or ${secret.NAME.value}.
-func (a App) WideForms() bool {
-	isUnusualName := func(name string) bool {
-		return !envForm().MatchString(name) || isSetByAgent(name) || name == syntax.SecretsDirEnv && len(a.Secrets) > 0
-	}
-
-	for name := range a.Run.Env { // order does not matter
-		if isUnusualName(name) {
-			return true
-		}
-	}
-	for _, s := range a.Secrets { // order does not matter
-		if s.Env != "" && isUnusualName(s.Env) {
-			return true
-		}
-	}
-
-	found := len(a.Run.Env) > legacyMaxEnv || len(a.Secrets) > legacyMaxSecrets || a.Stop.Signal != "" && !slices.Contains(syntax.Signals(), a.Stop.Signal)
-	if len(a.Secrets) > 0 {
-		a.eachPlaceholder(syntax.SecretPlaceholder, field{}, func(_ field, name string) {
-			_, value := syntax.ParseSecretValue(name)
-			found = found || value
-		})
-	}
-	return found
-}

@@ -12,19 +12,18 @@ func TestValidateLifecycleOfAnImageApp(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*App)
 		refusal string
-		wide    bool
 	}{
 		"plain": {change: func(a *App) { a.Run.Env = map[string]string{"a.b": "1"} }},
-		"names of Docker": {wide: true, change: func(a *App) {
+		"names of Docker": {change: func(a *App) {
 			a.Run.Env = map[string]string{"my-key": "", "A:B": "", "2FA": "", "PORT_HTTP": "", "STATE_DIR": ""}
 		}},
 		"without an image": {refusal: "run.env.my-key", change: func(a *App) { a.Run = Run{Command: []string{"x"}, Env: map[string]string{"my-key": ""}} }},
 		"reserved name":    {refusal: "set by the agent", change: func(a *App) { a.Run.Env = map[string]string{"GANGLION_APP": ""} }},
 		"equals sign":      {refusal: "not the name", change: func(a *App) { a.Run.Env = map[string]string{"A=B": ""} }},
 		"escape":           {refusal: "not the name", change: func(a *App) { a.Run.Env = map[string]string{"A\x1b": ""} }},
-		"real-time signal": {wide: true, change: func(a *App) { a.Stop.Signal = "SIGRTMIN+3" }},
+		"real-time signal": {change: func(a *App) { a.Stop.Signal = "SIGRTMIN+3" }},
 		"no such signal":   {refusal: "stop.signal", change: func(a *App) { a.Stop.Signal = "SIGRTMIN+31" }},
-		"value":            {wide: true, change: func(a *App) { secret(a, ""); a.Run.Args = []string{SecretValue("pw")} }},
+		"value":            {change: func(a *App) { secret(a, ""); a.Run.Args = []string{SecretValue("pw")} }},
 		"value and signal": {refusal: "a signal cannot", change: func(a *App) { secret(a, OnChangeSignal); a.Run.Args = []string{SecretValue("pw")} }},
 		"secret program":   {refusal: "cannot be secret", change: func(a *App) { secret(a, ""); a.Run.Command = []string{SecretValue("pw")} }},
 		"restart.on":       {refusal: `did you mean "failure"`, change: func(a *App) { a.Restart.On = "failures" }},
@@ -40,11 +39,8 @@ func TestValidateLifecycleOfAnImageApp(t *testing.T) {
 	} {
 		a := App{Name: "web", Run: Run{Image: "web"}}
 		c.change(&a)
-		switch err := a.Validate(); {
-		case c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)), c.refusal == "" && err != nil:
+		if err := a.Validate(); c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) || c.refusal == "" && err != nil {
 			t.Errorf("%s: error %v, want %q", name, err, c.refusal)
-		case err == nil && a.WideForms() != c.wide:
-			t.Errorf("%s: WideForms = %v", name, !c.wide)
 		}
 	}
 }

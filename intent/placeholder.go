@@ -1,8 +1,6 @@
 package intent
 
 import (
-	"bytes"
-	"encoding/json"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
@@ -12,9 +10,3 @@ import (
 func Literal(s string) string { return strings.ReplaceAll(s, "${", syntax.LiteralOpen) }
 
 func unescapeLiteral(s string) string { return strings.ReplaceAll(s, syntax.LiteralOpen, "${") }
-
-// HasLiteral reports whether any field of the app contains an escaped "${" (LiteralOpen).
-func (a App) HasLiteral() bool {
-	data, _ := json.Marshal(a) // a valid app always marshals
-	return bytes.Contains(data, []byte(syntax.LiteralOpen))
-}

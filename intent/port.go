@@ -45,7 +45,7 @@ func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[stri
 	return ports
 }
 
-// normalizePorts clears the default protocol tcp, so that older releases without the protocol field can read the ports.
+// normalizePorts clears the default protocol tcp, so that an app keeps the version that it had before ports had a protocol.
 // It gives Publish its shortest form.
 func normalizePorts(ports map[string]Port) map[string]Port {
 	return mapPorts(ports, func(_ string, p *Port) {

@@ -152,11 +152,6 @@ func (a Action) Unit() (unit string, ok bool) {
 	return "", false
 }
 
-// NamesUnit reports whether an action of the reflex names a systemd unit.
-func (r Reflex) NamesUnit() bool {
-	return slices.ContainsFunc(r.Act, func(a Action) bool { _, ok := a.Unit(); return ok })
-}
-
 // checkRateLimit validates a limit such as "3/10m".
 func checkRateLimit(s string) error {
 	m := limitForm().FindStringSubmatch(s)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
-	"slices"
 
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
@@ -46,9 +45,4 @@ func (a Action) Body(values map[string]string) (map[string]string, error) {
 		}
 	}
 	return body, nil
-}
-
-// HasBody reports whether r has a webhook with a body of its own.
-func (r Reflex) HasBody() bool {
-	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "webhook" && len(a.Args) > 0 })
 }

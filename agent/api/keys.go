@@ -19,6 +19,5 @@ type HostKeys struct {
 	Host            string    `json:"host"`
 	Current         bool      `json:"current"`                   // the host has confirmed the current phase of the rotation
 	Away            bool      `json:"away,omitempty"`            // a rotation does not wait for this host
-	EarlierRelease  bool      `json:"earlier_release,omitempty"` // the host's release is too old to rotate gossip keys or renew its certificate
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // expiry of the host's certificate; zero until the host reports to the current leader
 }

@@ -48,23 +48,6 @@ func TestUnmirroredBackupRunsOnTheDataHost(t *testing.T) {
 	}
 }
 
-func TestAppWithBackupButNoMirrorIsNotPlacedOnOlderAgents(t *testing.T) {
-	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
-	earlier := func(o *HostObs) { o.LevelsBehind = Level - RetentionLevel }
-	w.observe("box1", earlier)
-	w.observe("box2", earlier)
-	if w.settle(); w.hostOf("db") != "box3" {
-		t.Fatalf("the copy is on %q", w.hostOf("db"))
-	}
-	w.observe("box3", earlier)
-	w.Must(Command{Backup: &RequestBackup{App: "db"}})
-	w.settle()
-	if _, st := w.why("db"); w.hostOf("db") != "box3" || st.Data[0].Backup.Pending ||
-		!st.Data[0].Backup.Late || !strings.Contains(st.Data[0].Backup.Why, "upgrade it") {
-		t.Errorf("on %q, the backup is %+v", w.hostOf("db"), st.Data[0].Backup)
-	}
-}
-
 func TestAppWithADirectFileBackupIsNotPlacedOrBackedUpOnAWorker(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	w.Must(Command{PutToken: &PutToken{ID: "workers", Role: "agent", Hash: []byte("hash"), Terms: &TokenTerms{Worker: true}}})

@@ -35,7 +35,7 @@ func (a *appPlan) stableVersionHasData() bool {
 
 // mayHaveChangedData reports whether an unproved program has changed the copy's data, or its host cannot say.
 func (c *copyPlan) mayHaveChangedData() bool {
-	answers := c.app.watchesData && c.host.reporting && c.host.supportsMeshLevel(state.WriterLevel)
+	answers := c.app.watchesData && c.host.reporting && c.host.obs.SupportsLevel(state.WriterLevel)
 	return c.obs.DataChanged || !answers && c.app.stableVersionHasData() && c.runsAnotherProgram()
 }
 

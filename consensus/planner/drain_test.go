@@ -91,7 +91,7 @@ func TestDrainStartsReplacementsFirst(t *testing.T) {
 }
 
 // Cancelling a drain cancels its replacement. If a replacement does not become ready, the copy
-// moves without one.
+// stays, and the drain waits for a user.
 func TestSurgeCopyOfADrainIsDroppedOnUndrainOrIfItNeverGetsReady(t *testing.T) {
 	w, obs := lopsidedMesh(t, Rebalance{})
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
@@ -119,7 +119,8 @@ func TestSurgeCopyOfADrainIsDroppedOnUndrainOrIfItNeverGetsReady(t *testing.T) {
 			}
 		}
 	}
-	if h, _ := w.State.Host("h1"); h.Drain != DrainDrained || len(w.State.PlacementsOf("web")) != 2 || len(w.App("web").Unfit) != 1 {
+	if h, _ := w.State.Host("h1"); h.Drain != DrainDraining || len(w.State.PlacementsOf("web")) != 2 || len(w.State.PlacementsOn("h1")) != 2 ||
+		len(w.App("web").Unfit) != 1 || w.App("web").Unfit[0].Why == "" {
 		t.Errorf("%+v, %+v, unfit %+v", h, w.State.PlacementsOf("web"), w.App("web").Unfit)
 	}
 }

@@ -19,6 +19,7 @@ import (
 type placementRequest struct {
 	app             *appPlan
 	key             topology.CopyKey
+	version         string         // the version to run
 	spec            intent.App     // the spec of the version to run
 	currentPorts    map[string]int // current ports, kept where possible
 	ports           []string       // sorted names of the spec's ports that need a port on the host
@@ -41,19 +42,12 @@ type placementRequest struct {
 
 	lastResort bool // a cordoned host is acceptable
 
-	unknownFeatures map[featureCacheKey]string // cached results of featureUnsupportedBy
-}
-
-// featureCacheKey is the key under which featureUnsupportedBy caches its result. Each copy has its own cache, so the key
-// need not include the spec.
-type featureCacheKey struct {
-	levelsBehind uint
-	hasData      bool
+	unknownFeatures map[uint]string // cached results of featureUnsupportedBy, by HostObs.LevelsBehind
 }
 
 // placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
 func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementRequest {
-	n := &placementRequest{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
+	n := &placementRequest{app: a, key: key, version: version, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
 	n.program, n.lacks = a.programOf(n.spec.Run), a.lacksOf(version)
 	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {
 		n.home = &h
@@ -81,27 +75,33 @@ func (a *appPlan) programOf(run intent.Run) state.ProgramObs {
 	return state.ProgramObs{}
 }
 
+// agentBelowFloor describes a host for which HostObs.BelowFloor is true.
+const agentBelowFloor = "an agent of a release before " + state.MinRelease + " (upgrade it)"
+
+// floorAllows reports whether a host's release lets it run the copy. A host below the floor keeps the copies that it
+// has, at their versions.
+func (r *placementRequest) floorAllows(h *hostPlan) bool {
+	if !h.obs.BelowFloor() {
+		return true
+	}
+	c := r.app.copyByNumber(r.key.N)
+	return c != nil && c.host == h && c.Version == r.version
+}
+
 // featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
-// serializes the whole spec, which is slow. Hosts with the same mesh level therefore share a cached result.
+// walks the whole spec, which is slow. Hosts with the same mesh level therefore share a cached result.
 func (r *placementRequest) featureUnsupportedBy(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
 	}
 
-	key := featureCacheKey{h.obs.LevelsBehind, r.home != nil}
-	name, ok := r.unknownFeatures[key]
+	name, ok := r.unknownFeatures[h.obs.LevelsBehind]
 	if !ok {
-		spec := r.spec
-		if spec.Volumes = r.app.Spec.Volumes; key.hasData {
-			// The copy already has data. Do not check its volume settings, so that an older agent cannot keep it from
-			// running where that data is.
-			spec.Volumes = nil
-		}
-		name = h.obs.UnknownFeature(spec)
+		name = h.obs.UnknownFeature(r.spec)
 		if r.unknownFeatures == nil {
-			r.unknownFeatures = map[featureCacheKey]string{}
+			r.unknownFeatures = map[uint]string{}
 		}
-		r.unknownFeatures[key] = name
+		r.unknownFeatures[h.obs.LevelsBehind] = name
 	}
 	return name
 }
@@ -185,6 +185,10 @@ var hostFilters = []filter{
 
 var capacityFilters = []filter{
 	{
+		check:   (*placementRequest).floorAllows,
+		explain: func(*placementRequest, *hostPlan) string { return agentBelowFloor },
+		has:     true,
+	}, {
 		check: func(n *placementRequest, h *hostPlan) bool {
 			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy may stay on a worker that already has its data
 				return true
@@ -214,7 +218,7 @@ var capacityFilters = []filter{
 			return !h.obs.NoServices || len(n.app.Spec.After)+len(n.spec.References()) == 0
 		},
 		explain: func(*placementRequest, *hostPlan) string {
-			return `without service addresses (an agent of an earlier release, or services = "off")`
+			return `without service addresses (services = "off")`
 		},
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool { return n.featureUnsupportedBy(h) == "" },
@@ -232,7 +236,7 @@ var capacityFilters = []filter{
 		},
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool {
-			return !n.carriesFiles || h.supportsMeshLevel(state.WriterLevel) || n.app.copyByNumber(n.key.N).host == h
+			return !n.carriesFiles || h.obs.SupportsLevel(state.WriterLevel) || n.app.copyByNumber(n.key.N).host == h
 		},
 		explain: func(*placementRequest, *hostPlan) string {
 			return "an agent of an earlier release, which cannot receive the copy's files"
@@ -282,10 +286,9 @@ func (h *hostPlan) mountRefusal(n *placementRequest) string {
 }
 
 // deviceRefusal returns why a host cannot give a copy its devices, or "". A host must normally have reported that each
-// device exists. If it already runs the app, it is accepted while that report is pending. A host with an older agent is
-// assumed to have every device.
+// device exists. If it already runs the app, it is accepted while that report is pending.
 func (h *hostPlan) deviceRefusal(n *placementRequest) string {
-	if h.obs.Paths == nil || h.obs.LevelsBehind > 0 {
+	if h.obs.Paths == nil || h.obs.BelowFloor() {
 		return ""
 	}
 	for _, device := range n.spec.Run.Devices {
@@ -499,7 +502,7 @@ func imageRefusal(run intent.Run, h state.HostObs) string {
 	switch _, has := run.Layers[h.ImageArch]; {
 	case run.Image == "":
 	case h.NoImages:
-		return "unable to run images (its agent is not root, may not mount, or is of an earlier release)"
+		return "unable to run images (its agent is not root, or may not mount)"
 	case h.ImageArch != "" && !has:
 		return "of the architecture " + h.ImageArch + ", for which the mesh has no image (apply again to get it)"
 	}

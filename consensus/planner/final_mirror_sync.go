@@ -23,7 +23,7 @@ func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, home state.Home) (hol
 	stopReport, ok := v.writesStoppedReport(a, home)
 	for _, x := range home.Holders {
 		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, home)
-		if ok && host.reporting && host.supportsMeshLevel(state.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
+		if ok && host.reporting && !host.obs.BelowFloor() && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
 			holders = append(holders, x.Host)
 		}
 	}

@@ -403,8 +403,8 @@ func (g *appGroup) mayStartElsewhere() bool {
 // check is skipped if they already run on that host and it is alive.
 func (g *appGroup) recoveryRefusal(to *hostPlan) string {
 	switch {
-	case !to.supportsMirrors():
-		return "with an agent of an earlier release, which knows no groups"
+	case to.obs.BelowFloor():
+		return "with " + agentBelowFloor
 	case to == g.currentHost && to.obs.Alive:
 		return ""
 	}
@@ -445,7 +445,7 @@ func (v *meshView) recoverySource(a *appPlan, h state.Home) (move state.MoveCopy
 	switch {
 	case v.isDataAvailable(h):
 	case newest.Taken != 0:
-		move.Source = v.restoreSourceFromMirror(holder, newest)
+		move.Source = restoreSourceFromMirror(holder, newest)
 	case slices.ContainsFunc(h.Holders, func(x state.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].reporting }):
 		why = noMirrorReason(v, h)
 	case a.MayStartWithoutData(h), !a.CopyStoresVolumes(h):

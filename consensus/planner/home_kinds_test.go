@@ -83,33 +83,6 @@ func TestJobRunsArePlacedWithTheirData(t *testing.T) {
 	}
 }
 
-// A host that is not upgraded yet gets no copy with volumes, and keeps the one that it has.
-func TestOldAgentsGetNoVolumes(t *testing.T) {
-	w := newHomeWorld(t, NewApp("db", 1))
-	home := w.hostOf("db")
-	for name, o := range w.obs.Hosts {
-		if name != w.other(home) {
-			o.LevelsBehind = Level
-		}
-		w.obs.Hosts[name] = o
-	}
-	w.Put(NewApp("db", 1, withData(intent.OnLossWait)), NewApp("log", 2, withData(intent.OnLossWait)))
-	w.settle()
-	w.Must(Command{RestartApp: &RestartApp{App: "db"}})
-	w.settle()
-	if on := w.hostOf("db"); on != home {
-		t.Errorf("db went from %s to %s", home, on)
-	}
-	for _, p := range w.State.PlacementsOf("log") {
-		if p.Host != w.other(home) {
-			t.Errorf("%s is on %s, whose agent knows no volumes", p.Key(), p.Host)
-		}
-	}
-	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "log", N: 0}, home); !strings.Contains(why, "knows no volumes") {
-		t.Errorf("a move there is refused by %q", why)
-	}
-}
-
 func TestApplyRefusesChangesThatHideVolumeData(t *testing.T) {
 	type volumes = map[string]intent.Volume
 	db := func(v volumes) intent.App { return NewApp("db", 1, func(a *intent.App) { a.Volumes = v }) }

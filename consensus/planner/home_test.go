@@ -360,18 +360,3 @@ func TestDrainTakesTheDataAlong(t *testing.T) {
 		}
 	}
 }
-
-// An older voter never receives fields that it does not know. The error explains why in the
-// user's terms.
-func TestVolumesRequireUpgradedVoters(t *testing.T) {
-	put := func(a intent.App) error {
-		return ThisRelease().CheckCommand(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}}, 0)
-	}
-	if err := put(NewApp("web", 1)); err != nil {
-		t.Errorf("without volumes: %v", err)
-	}
-	if err := put(NewApp("web", 1, withData(intent.OnLossWait))); err == nil ||
-		!strings.HasPrefix(err.Error(), "a volume of an app needs a later release than some voters of this mesh run") {
-		t.Errorf("with a volume: %v", err)
-	}
-}

@@ -76,11 +76,6 @@ func (sc *scheduler) dataMoveForHostRemoval(
 		return slices.DeleteFunc(slices.Clone(plannedMoves), func(m state.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
 	case a.copyByNumber(home.N) != nil: // a job's data moves only after the drain has removed the job's placement
 		return nil, ""
-	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
-		_, votes := sc.view.obs.Voters[x.Name]
-		return votes && !x.supportsMeshLevel(state.LineageLevel)
-	}):
-		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
 	}
 
 	n := a.placementRequestForRecovery(home)

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -52,9 +51,6 @@ func TestReapplyPreventsDeletionOfAFinishedJob(t *testing.T) {
 		w.done("job")
 		w.now = noon.Add(intent.Hour.Std())
 		decided := Decide(w.State, w.observations()).Commands[0]
-		if !errors.As(ThisRelease().CheckCommand(decided, 3), new(*FeatureTooNewError)) {
-			t.Errorf("%+v fits level 3", decided)
-		}
 		overtake(w)
 		w.Refuse(RejectConflict, decided)
 		w.settle()

@@ -27,9 +27,6 @@ func (a *appPlan) copyKey(h state.Home) topology.CopyKey {
 // lineagesToCommit returns the lineages that hosts have reported, but that are not saved in
 // Raft yet.
 func (v *meshView) lineagesToCommit() (list []state.CopyLineage) {
-	if v.state.FeatureLevel() < state.LineageLevel {
-		return nil
-	}
 	for _, a := range v.apps {
 		for _, h := range a.Homes {
 			if l := v.lineageOf(a, h); l != h.Lineage && len(list) < maxOps {
@@ -74,15 +71,6 @@ func (v *meshView) newestMirror(a *appPlan, home state.Home) (holder state.Holde
 }
 
 // restoreSourceFromMirror returns a mirror as the source of a recovery.
-func (v *meshView) restoreSourceFromMirror(holder state.Holder, report state.MirrorObs) state.Source {
-	return v.dropUnsupportedFields(state.Source{Holder: holder, Taken: report.Taken, Lineage: topology.ParseLineage(string(report.Lineage))})
-}
-
-// dropUnsupportedFields clears optional fields of a restore source that the mesh's current log format does not support.
-// Proposing them would force an upgrade of that format, which rules out a downgrade.
-func (v *meshView) dropUnsupportedFields(restoreSource state.Source) state.Source {
-	if v.state.FeatureLevel() < state.LineageLevel && restoreSource.Kept == "" {
-		restoreSource.Lineage, restoreSource.Bytes = "", 0
-	}
-	return restoreSource
+func restoreSourceFromMirror(holder state.Holder, report state.MirrorObs) state.Source {
+	return state.Source{Holder: holder, Taken: report.Taken, Lineage: topology.ParseLineage(string(report.Lineage))}
 }

@@ -241,14 +241,7 @@ func placementNamesHost(app intent.App, host string) bool {
 
 // mayHoldMirror reports whether a host is in a state to take a new mirror.
 func (h *hostPlan) mayHoldMirror() bool {
-	return h.reporting && h.Drain == topology.DrainNone && h.obs.Disk == "" && h.supportsMirrors()
-}
-
-func (h *hostPlan) supportsMirrors() bool { return h.supportsMeshLevel(state.RetentionLevel) }
-
-// supportsMeshLevel reports whether the host's agent supports the features of a level.
-func (h *hostPlan) supportsMeshLevel(level uint) bool {
-	return level+h.obs.LevelsBehind <= state.Level
+	return h.reporting && h.Drain == topology.DrainNone && h.obs.Disk == "" && !h.obs.BelowFloor()
 }
 
 func (p *mirrorPlanner) countMirrors() {

@@ -182,16 +182,10 @@ func (v *meshView) backupStatus(a *appPlan, home state.Home, b intent.Backup) *t
 // localBackupReport returns the status of the backups that a host makes directly from a copy's data, without a mirror. If the host
 // cannot make them, the result says why.
 func (h *hostPlan) localBackupReport(key topology.CopyKey) state.BackupObs {
-	none := state.BackupObs{Served: math.MaxUint64}
-	switch {
-	case h.Worker:
-		none.Why = "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"
-	case !h.supportsMeshLevel(state.LineageLevel):
-		none.Why = "its home " + h.Name + " has an agent of an earlier release, which backs up only mirrors; upgrade it"
-	default:
-		return h.obs.Backups[key]
+	if h.Worker {
+		return state.BackupObs{Served: math.MaxUint64, Why: "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"}
 	}
-	return none
+	return h.obs.Backups[key]
 }
 
 // timeFromMillis converts Unix milliseconds to a time in UTC. It maps 0 to the zero time.

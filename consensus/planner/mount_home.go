@@ -36,7 +36,7 @@ func (a *appPlan) storageOf(m intent.Mount, h *hostPlan) state.Storage {
 // storageReport returns a host's report on a path, if its agent reports HostPath.Storage.
 func (h *hostPlan) storageReport(path string) (state.HostPath, bool) {
 	p, known := h.obs.Paths.Find(path)
-	return p, known && h.supportsMeshLevel(state.WriterLevel)
+	return p, known && h.obs.SupportsLevel(state.WriterLevel)
 }
 
 // writtenPaths returns the sorted paths of a host that a version mounts for writing, and that have the given storage. It

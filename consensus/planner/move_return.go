@@ -34,7 +34,7 @@ func (v *meshView) departureFor(c *copyPlan, next state.Placement) *state.Depart
 
 // isMovedOnRequest reports whether a copy leaves for a move or a drain, with all its data.
 func (v *meshView) isMovedOnRequest(c *copyPlan) bool {
-	if v.state.FeatureLevel() < state.BatchLevel || c.app.IsJob() || c.host.drainsForReboot || c.returnsAfterReboot {
+	if c.app.IsJob() || c.host.drainsForReboot || c.returnsAfterReboot {
 		return false
 	}
 	_, hasTransfer := v.transferThatMoves(c)

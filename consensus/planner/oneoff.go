@@ -41,8 +41,8 @@ func PlaceOneOff(s *state.State, obs state.Observations, app state.App, n *int) 
 			why = fmt.Sprintf("host %s is refused by %s", o.Host, optInRule)
 		case !h.Alive:
 			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
-		case state.RetentionLevel+h.LevelsBehind > state.Level:
-			why = fmt.Sprintf("host %s runs an earlier release; upgrade it", o.Host)
+		case h.BelowFloor():
+			why = fmt.Sprintf("host %s has %s", o.Host, agentBelowFloor)
 		default:
 			return o, ""
 		}

@@ -61,8 +61,8 @@ func PlanDumpImport(s *state.State, obs state.Observations, app, host string, du
 	} else if len(selected) > 1 {
 		return state.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
 	}
-	if !c.host.supportsMeshLevel(state.RepairLevel) {
-		return state.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
+	if c.host.obs.BelowFloor() {
+		return state.OneOff{}, fmt.Errorf("host %s has %s", c.Host, agentBelowFloor)
 	}
 	return state.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
 }

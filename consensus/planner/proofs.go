@@ -11,7 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
-	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 )
 
 // proofRetryDelay is the wait before a failed proof is retried, unless its schedule comes sooner. The wait is long
@@ -98,10 +97,6 @@ func (v *meshView) chooseHostForProof(a *appPlan, home state.Home) *hostPlan {
 	if dataHost != nil {
 		wantedInodes += dataHost.obs.Inodes.Used
 	}
-	level := uint(state.RepairLevel)
-	if b, _ := a.Spec.Backup(); scratchcopy.TestsFiles(b.Verify) {
-		level = state.BatchLevel
-	}
 
 	rank := func(host *hostPlan) []int64 {
 		inodes := wantedInodes
@@ -118,7 +113,7 @@ func (v *meshView) chooseHostForProof(a *appPlan, home state.Home) *hostPlan {
 	var best *hostPlan
 	for _, host := range v.hosts {
 		trusted := !host.Worker && (host == dataHost || a.allowsMirrorOn(host))
-		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsMeshLevel(level) || host != dataHost && a.recoveryRefusal(home, host) != "" {
+		if !trusted || !host.mayHoldMirror() || host.cordon != "" || host != dataHost && a.recoveryRefusal(home, host) != "" {
 			continue
 		}
 		if best == nil || slices.Compare(rank(host), rank(best)) > 0 {

@@ -52,7 +52,7 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 // moveJob moves a job's volumes to another host once its current run has ended. No process needs to move, so it removes the
 // job's placement and starts a plain data transfer.
 func (p *recoveryPlanner) moveJob(a *appPlan, x state.Transfer) {
-	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) && p.view.state.FeatureLevel() >= state.LineageLevel {
+	if c := a.copyByNumber(x.N); c != nil && c.runEnded && (c.isConfirmedStopped() || x.Empty) {
 		p.draft.removePlacement(a, c)
 		p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &state.MoveCopy{App: c.App, N: c.N, Host: x.To, Empty: x.Empty, Unplaced: !x.Empty}})
 	}
@@ -100,7 +100,7 @@ func (p *recoveryPlanner) failOverToMirror(a *appPlan, home state.Home) {
 		if a.group != nil {
 			a.group.targetHost = to
 		}
-		move := state.MoveCopy{App: a.Spec.Name, N: home.N, Host: to.Name, Source: p.view.restoreSourceFromMirror(holder, newest)}
+		move := state.MoveCopy{App: a.Spec.Name, N: home.N, Host: to.Name, Source: restoreSourceFromMirror(holder, newest)}
 		move.Source.Auto = true
 		p.draft.mirrors = append(p.draft.mirrors, state.Command{MoveCopy: &move})
 	}
@@ -235,8 +235,8 @@ func (a *appPlan) recoveryRefusal(home state.Home, target *hostPlan) string {
 	switch {
 	case a.group != nil:
 		return a.group.recoveryRefusal(target)
-	case !target.supportsMirrors():
-		return "with an agent of an earlier release, which knows no mirrors"
+	case target.obs.BelowFloor():
+		return "with " + agentBelowFloor
 	case c != nil && c.host == target && target.obs.Alive:
 		return ""
 	}
@@ -290,10 +290,9 @@ func ResolveRecoveryRequest(s *state.State, obs state.Observations, request stat
 		if newest.Taken == 0 {
 			return request, errors.New(noMirrorReason(view, h) + view.dataLossRemedies(a, h, request.Host).String())
 		}
-		request.Source = view.restoreSourceFromMirror(holder, newest)
+		request.Source = restoreSourceFromMirror(holder, newest)
 	}
 
-	request.Source = view.dropUnsupportedFields(request.Source)
 	if g := a.group; g != nil && request.Host == "" && len(g.moves) > 0 && g.representativeTransfer().RestoresSavedData() {
 		request.Host = g.representativeTransfer().To
 	}

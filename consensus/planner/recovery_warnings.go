@@ -32,7 +32,7 @@ func RecoveryWarnings(s *state.State, obs state.Observations, request state.Move
 		out = append(out, view.mirrorWarnings(a, h, newest)...)
 	} else if !view.isDataAvailable(h) && newest.Taken > request.Source.Taken {
 		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, request.Host), timeFromMillis(newest.Taken))
-		out = append(out, fmt.Sprintf("%s is newer; %s", view.restoreSourceFromMirror(holder, newest), fromMirror))
+		out = append(out, fmt.Sprintf("%s is newer; %s", restoreSourceFromMirror(holder, newest), fromMirror))
 	}
 	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) &&
 		k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&

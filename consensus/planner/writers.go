@@ -91,5 +91,5 @@ func (a *appPlan) BlueGreen() bool {
 // mayUseWriterLevel reports whether the leader can commit what state.WriterLevel adds. The first use raises the level.
 func (v *meshView) mayUseWriterLevel() bool {
 	return v.state.FeatureLevel() >= state.WriterLevel ||
-		!slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return !h.Worker && !h.supportsMeshLevel(state.WriterLevel) })
+		!slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return !h.Worker && !h.obs.SupportsLevel(state.WriterLevel) })
 }

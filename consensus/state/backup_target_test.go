@@ -149,10 +149,6 @@ func TestBackupTargetsSurviveSnapshotAndRestore(t *testing.T) {
 	if got := w.State.DeclarationsInSet("ops").BackupTargets; len(got) != 1 || !reflect.DeepEqual(got, want) {
 		t.Errorf("after the restore: %+v", got)
 	}
-	if err := ThisRelease().CheckCommand(putTarget("", "/a"), RetentionLevel-1); err == nil ||
-		!strings.Contains(err.Error(), "a backup target needs a later release") {
-		t.Errorf("with an earlier voter: %v", err)
-	}
 }
 
 func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {

@@ -2,7 +2,6 @@ package state_test
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -83,8 +82,5 @@ func TestBatchedCommandIsComputedFromTheStateAfterEarlierCommands(t *testing.T) 
 	w.Must(batch)
 	if db := w.App("db"); db.Spec.Secrets["password"].Version != 1 || db.Spec.Secrets["key"].Version != 2 || db.Version != db.Spec.Version() {
 		t.Errorf("version %s has %+v", db.Version, db.Spec.Secrets)
-	}
-	if err := ThisRelease().CheckCommand(batch, BatchLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
-		t.Errorf("below its level: %v", err)
 	}
 }

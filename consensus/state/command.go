@@ -122,27 +122,19 @@ type PutIntents struct {
 	Differs Differs  `json:"differs,omitempty"`
 	// Versions maps each app to the name of its version. Proposal fills it in.
 	Versions map[string]string `json:"versions,omitempty"`
-	// Refers is true if an app uses a placeholder such as ${app.db.port}. The command then needs the mesh level
-	// ServiceLevel. The proposer sets the flag, because the compatibility check does not look inside strings.
-	Refers bool `json:"refers,omitempty"`
-	// Each flag below says that the command uses syntax which older releases cannot parse. The command is then allowed only
-	// once the mesh has reached the level that introduced this syntax.
-	Literal bool `json:"literal,omitempty"` // the escape sequence syntax.LiteralOpen is used
-	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.UsesExtendedSyntax
-	Labels  bool `json:"labels,omitempty"`  // a placement expression uses the syntax labels["name"]
-	Bodies  bool `json:"bodies,omitempty"`  // an action of a reflex has a request body; see intent.Reflex.HasBody
-	Wide    bool `json:"wide,omitempty"`    // an app has variables, secrets or a stop signal that older releases refuse
-	Units   bool `json:"units,omitempty"`   // a reflex rule uses the newer syntax for systemd units; see intent.Reflex.NamesUnit
-	// Conditions is set if a reflex rule's condition uses syntax that older releases lack: a size literal, or a variable
-	// about failed requests.
+	// Old logs have these flags, which marked new syntax. Nothing reads or writes them, but a voter halts at an unknown field.
+	Refers     bool `json:"refers,omitempty"`
+	Literal    bool `json:"literal,omitempty"`
+	Cron       bool `json:"cron,omitempty"`
+	Labels     bool `json:"labels,omitempty"`
+	Bodies     bool `json:"bodies,omitempty"`
+	Wide       bool `json:"wide,omitempty"`
+	Units      bool `json:"units,omitempty"`
 	Conditions bool `json:"conditions,omitempty"`
-	Cordons    bool `json:"cordons,omitempty"` // a reflex uses the cordon action; see intent.Reflex.Cordons
-	// FileTests is set if a verify block has both files_only and a command.
-	FileTests bool `json:"file_tests,omitempty"`
-	// RuleForms is set if a reflex reads a sense by its name, waits for a sense to settle or reads a variable of BatchLevel,
-	// or if a command of a reflex or a sense has several lines or a literal "${".
-	RuleForms bool `json:"rule_forms,omitempty"`
-	RunsOnce  bool `json:"runs_once,omitempty"` // an app that is no job is never restarted; see intent.App.RunsOnce
+	Cordons    bool `json:"cordons,omitempty"`
+	FileTests  bool `json:"file_tests,omitempty"`
+	RuleForms  bool `json:"rule_forms,omitempty"`
+	RunsOnce   bool `json:"runs_once,omitempty"`
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

@@ -2,7 +2,6 @@ package state
 
 import (
 	"io"
-	"reflect"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
@@ -34,10 +33,6 @@ var (
 )
 
 func SameStored[T any](a, b T) bool { return sameEncoding(a, b) }
-
-func FitsLevel(v any, level uint) error {
-	return ThisRelease().fieldsAddedAfter(level).rejectUsedFeatures(reflect.ValueOf(v), level)
-}
 
 func (im stateSnapshot) State() (*State, error)  { return im.buildState() }
 func (im stateSnapshot) Write(w io.Writer) error { return stateFormat.write(w, im) }

@@ -15,9 +15,6 @@ func TestRotationOfTheGossipKey(t *testing.T) {
 	w.Enrol("h1")
 	old, key := w.State.Trust().GossipKey, bytes.Repeat([]byte{7}, GossipKeyBytes)
 	begin := Command{RotateGossip: &RotateGossipKey{Key: key}}
-	if ThisRelease().CheckCommand(begin, AccessLevel-1) == nil {
-		t.Error("a rotation is proposed below its level")
-	}
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: AccessLevel}})
 	if a := w.State.AssignmentsOf("h1"); a.Level != AccessLevel || a.Index != w.Index {
 		t.Errorf("the host does not learn the level: %+v", a)

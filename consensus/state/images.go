@@ -12,9 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// ImageLevel is the level that a mesh must have reached to run container images.
-const ImageLevel = 6
-
 // MaxNamedImages is how many images a mesh keeps by name.
 const MaxNamedImages = 256
 

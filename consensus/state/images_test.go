@@ -127,18 +127,6 @@ func TestImageNamesAndPolicySurviveSnapshotAndRestore(t *testing.T) {
 	}
 }
 
-func TestImagesRequireUpgradedVoters(t *testing.T) {
-	w, shop := newWorld(t), NewApp("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
-	w.Put(shop)
-	w.Put(NewApp("shop", 1)) // only its history has the image
-	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.State.ToRestoreCommand())}} {
-		if err := ThisRelease().CheckCommand(c, ImageLevel); err != nil {
-			t.Error(err)
-		}
-		mustSay(t, fmt.Sprint(ThisRelease().CheckCommand(c, ImageLevel-1)), "image", "needs a later release", "upgrade the agents of all voters")
-	}
-}
-
 func TestRootInContainersCanBeForbidden(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
@@ -242,7 +230,7 @@ func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
 	w.Enrol("arm", "old")
 	w.Put(NewApp("shop", 1, imaged("1", "")))
 	for _, why := range []any{planner.Explain(w.State, obs, CopyKey{"shop", 0}), planner.Decide(w.State, obs).Unplaced} {
-		mustSay(t, fmt.Sprint(why), "of the architecture arm64", "earlier release")
+		mustSay(t, fmt.Sprint(why), "of the architecture arm64", "unable to run images")
 	}
 }
 

@@ -19,14 +19,14 @@ const releasedFields = "testdata/released.fields"
 
 // storedField is a field of a log entry or snapshot.
 type storedField struct {
-	level uint // the lowest level at which it can be stored
+	level uint // the lowest level, from the floor on, at which it can be stored
 	wire  string
 }
 
 // StoredFields returns the fields of log entries and snapshots, by "package.Type.Field". It
 // also passes each field to the functions in visit.
 func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
-	own, fields := ThisRelease().fieldsAddedAfter(0), map[string]storedField{}
+	own, fields := indexFeatures(features, func(Feature) bool { return true }).byField, map[string]storedField{}
 	var walk func(typ reflect.Type, outer uint)
 	walk = func(typ reflect.Type, outer uint) {
 		switch typ.Kind() {
@@ -57,7 +57,24 @@ func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField
 		}
 	}
 	for _, root := range []reflect.Type{reflect.TypeFor[envelope](), reflect.TypeFor[Command](), reflect.TypeFor[stateSnapshot]()} {
-		walk(root, 0)
+		walk(root, MinLevel)
+	}
+	return fields
+}
+
+func readReleasedFields(t *testing.T) map[string]storedField {
+	data, err := os.ReadFile(releasedFields)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fields := map[string]storedField{}
+	for line := range strings.Lines(string(data)) {
+		var name string
+		var f storedField
+		if _, err := fmt.Sscan(line, &f.level, &name, &f.wire); err != nil {
+			t.Fatalf("%s: %q: %v", releasedFields, line, err)
+		}
+		fields[name] = f
 	}
 	return fields
 }
@@ -65,22 +82,13 @@ func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField
 // A voter halts at a field that it does not know. A new field therefore needs a level that no
 // release has, also within a field that has a level already.
 func TestNewRaftStateFieldsRequireAnUnreleasedFeatureLevel(t *testing.T) {
-	data, err := os.ReadFile(releasedFields)
-	if err != nil {
-		t.Fatal(err)
-	}
 	fields := StoredFields(t)
 	added, released := maps.Clone(fields), uint(0)
-	for line := range strings.Lines(string(data)) {
-		var name string
-		var was storedField
-		if _, err := fmt.Sscan(line, &was.level, &name, &was.wire); err != nil {
-			t.Fatalf("%s: %q: %v", releasedFields, line, err)
-		}
-		if now := fields[name]; now != was {
+	for name, was := range readReleasedFields(t) {
+		if now := fields[name]; now != (storedField{max(was.level, MinLevel), was.wire}) {
 			t.Errorf("%s was released as %+v, and is now %+v: only its name in Go may change, also in %s", name, was, now, releasedFields)
 		}
-		released = max(released, was.level)
+		fields[name], released = was, max(released, was.level)
 		delete(added, name)
 	}
 	for _, name := range sortedKeys(added) {
@@ -107,14 +115,41 @@ func TestNewRaftStateFieldsRequireAnUnreleasedFeatureLevel(t *testing.T) {
 func TestVersionGatedFeaturesNameOnlyFieldsStoredInRaft(t *testing.T) {
 	fields := StoredFields(t)
 	for _, f := range features {
-		if f.Level == 0 || f.Level > Level || f.usedBy != nil && f.Name == "" {
-			t.Errorf("%+v needs a level from 1 to %d, and a name if hosts must know it", f, Level)
+		if f.Level <= MinLevel || f.Level > Level || (f.onHosts || f.form != nil) && f.Name == "" {
+			t.Errorf("%+v needs a level from %d to %d, and a name if it is a form or hosts must know it", f, MinLevel+1, Level)
 		}
 		for _, name := range f.Fields {
 			if _, ok := fields[name]; !ok {
 				t.Errorf("%s is not a stored field, or is listed twice", name)
 			}
 			delete(fields, name)
+		}
+	}
+}
+
+// A voter of any release may be applying these commands, and halts at a field that it does not know.
+func TestCommandsAllowedBelowTheFloorHaveOnlyFieldsOfTheFirstRelease(t *testing.T) {
+	released := readReleasedFields(t)
+	var check func(owner reflect.Type, f reflect.StructField)
+	check = func(owner reflect.Type, f reflect.StructField) {
+		if was, ok := released[owner.String()+"."+f.Name]; !ok || was.level > 0 {
+			t.Errorf("%s.%s is allowed below the floor, and some voters cannot decode it", owner, f.Name)
+		}
+		typ := f.Type
+		for slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Map}, typ.Kind()) {
+			typ = typ.Elem()
+		}
+		for i := 0; typ.Kind() == reflect.Struct && i < typ.NumField(); i++ {
+			check(typ, typ.Field(i))
+		}
+	}
+	for f := range reflect.TypeFor[Command]().Fields() {
+		var c Command
+		if f.Type.Kind() == reflect.Pointer {
+			reflect.ValueOf(&c).Elem().FieldByIndex(f.Index).Set(reflect.New(f.Type.Elem()))
+		}
+		if c.AllowedBelowFloor() {
+			check(reflect.TypeOf(c), f)
 		}
 	}
 }

@@ -36,9 +36,6 @@ func TestInvalidMaintenanceIsRejected(t *testing.T) {
 		}
 	}
 	w.Refuse(RejectUnknown, rebootOf("h2"))
-	if ThisRelease().CheckCommand(rebootOf("h1"), RetentionLevel-1) == nil {
-		t.Error("voters of an earlier release would get the command")
-	}
 }
 
 // The log keeps these rules whatever a leader decides.

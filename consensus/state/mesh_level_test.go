@@ -77,24 +77,6 @@ func TestCommandFieldsThatNeedANewerFeatureLevelAreDetected(t *testing.T) {
 	}
 }
 
-func TestPortScrapeSettingNeedsMeshFeatureLevel3(t *testing.T) {
-	web := NewApp("web", 1, Declaring(map[string]intent.Port{"metrics": {Scrape: "/metrics"}}))
-	put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}
-	if before, now := ThisRelease().CheckCommand(put, 2), ThisRelease().CheckCommand(put, 3); !errors.As(before, new(*FeatureTooNewError)) || now != nil {
-		t.Errorf("at level 2: %v; at level 3: %v", before, now)
-	}
-}
-
-func TestRunSettingsRequireMeshLevel4(t *testing.T) {
-	for name, run := range map[string]intent.Run{"run.umask": {Umask: "0027"}, "run.open_files": {OpenFiles: 4096}, "run.runtime_dir": {RuntimeDir: "web"}} {
-		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{{Name: "web", Run: run}}}}}
-		before, ok := errors.AsType[*FeatureTooNewError](ThisRelease().CheckCommand(put, 3))
-		if now := ThisRelease().CheckCommand(put, 4); !ok || before.Feature != name || now != nil {
-			t.Errorf("%s: at level 3: %v; at level 4: %v", name, before, now)
-		}
-	}
-}
-
 // A surge copy could land on the host of the old copy, which holds the directory.
 func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 	for _, c := range []struct {
@@ -111,22 +93,12 @@ func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 
 // A host knows a feature from the feature's own level on.
 func TestOlderAgentIsReportedAsLackingAppFeaturesOfNewerLevels(t *testing.T) {
-	for _, c := range []struct {
-		spec  intent.App
-		level uint
-		name  string
-	}{
-		{intent.App{Volumes: map[string]intent.Volume{"data": {}}}, 1, "volumes"},
-		{intent.App{Run: intent.Run{Timeout: intent.Hour}}, 4, "run.timeout"},
-		{intent.App{Checks: []intent.Check{{}, {Status: []int{401}}}}, 4, "scheme, headers or status of a check"},
-		{intent.App{Once: true, Restart: intent.Restart{Never: true}}, 4, "restart.limit = 0"},
-		{intent.App{Restart: intent.Restart{Never: true}}, WriterLevel, "restart.limit = 0 without a job"},
-		{intent.App{Run: intent.Run{Command: []string{intent.Literal("${HOME}")}}}, 4, "literal ${"},
-		{intent.App{Secrets: map[string]intent.Secret{"pw": {}}}, 5, "secrets"},
-	} {
-		at, below := HostObs{LevelsBehind: Level - c.level}, HostObs{LevelsBehind: Level - c.level + 1}
-		if at, below := at.UnknownFeature(c.spec), below.UnknownFeature(c.spec); at != "" || below != c.name {
-			t.Errorf("%s: unknown at level %d: %q; below it: %q", c.name, c.level, at, below)
-		}
+	once := intent.App{Restart: intent.Restart{Never: true}}
+	at, below := HostObs{LevelsBehind: Level - WriterLevel}, HostObs{LevelsBehind: Level - WriterLevel + 1}
+	if at, below := at.UnknownFeature(once), below.UnknownFeature(once); at != "" || below != "restart.limit = 0 without a job" {
+		t.Errorf("unknown at its level: %q; below it: %q", at, below)
+	}
+	if name := below.UnknownFeature(intent.App{Mounts: map[string]intent.Mount{"data": {SameOnAllHosts: true}}}); name != "" {
+		t.Errorf("a host must know %s, which only the leader reads", name)
 	}
 }

@@ -98,7 +98,7 @@ type HostObs struct {
 	// LevelsBehind says how much older the host's agent is than this binary, counted in mesh levels. It is 0 if the agent
 	// is as new, newer, or of unknown age.
 	LevelsBehind uint `json:"-"`
-	// NoServices is true if the host has no service discovery, because its agent is too old or has services = "off". Such a
+	// NoServices is true if the host has no service discovery, because it has services = "off". Such a
 	// host cannot resolve the addresses of other apps, or delay an app until its dependencies are up.
 	NoServices bool `json:"-"`
 	// Arch is the host's architecture, or empty if that is unknown.

@@ -5,16 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
-	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
-	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
-	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
-	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // FillInComputedFields fills in the fields of c that must be computed once, before the command enters the log. Voters of different
@@ -22,7 +16,7 @@ import (
 func (s *State) FillInComputedFields(c Command) Command {
 	switch {
 	case c.PutIntents != nil:
-		c.PutIntents = new(withVersionsAndFeaturesUsed(s, *c.PutIntents))
+		c.PutIntents = new(withVersions(s, *c.PutIntents))
 	case c.Rollback != nil:
 		c.Rollback = new(withRollbackVersionName(s, *c.Rollback))
 	case c.Batch != nil:
@@ -31,76 +25,20 @@ func (s *State) FillInComputedFields(c Command) Command {
 	return c
 }
 
-func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
+func withVersions(s *State, put PutIntents) PutIntents {
 	put.Intents = s.withStoredRollback(put.Intents)
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, app := range put.Intents.Apps {
 		put.Versions[app.Name] = s.VersionOf(app)
-		put.Refers = put.Refers || len(app.References()) > 0
-		put.Literal = put.Literal || app.HasLiteral()
-		put.Wide = put.Wide || app.WideForms()
-		put.Cron = put.Cron || cron.UsesExtendedSyntax(app.Schedule)
-		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(app.Place.Require, app.Place.Prefer), expr.UsesLabelIndexSyntax)
-		put.Bodies = put.Bodies || slices.ContainsFunc(app.Reflexes, intent.Reflex.HasBody)
-		put.Units = put.Units || slices.ContainsFunc(app.Reflexes, intent.Reflex.NamesUnit)
-		put.Conditions = put.Conditions || slices.ContainsFunc(app.Reflexes, conditionUsesSizeOrRequests)
-		put.Cordons = put.Cordons || slices.ContainsFunc(app.Reflexes, spec.Cordons)
-		put.RuleForms = put.RuleForms || slices.ContainsFunc(app.Reflexes, needsBatchLevel)
-		put.RunsOnce = put.RunsOnce || app.RunsOnce()
-		backup, _ := app.Backup()
-		put.FileTests = put.FileTests || scratchcopy.TestsFiles(backup.Verify)
 	}
-	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
-	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
-	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, conditionUsesSizeOrRequests)
-	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, spec.Cordons)
-	put.RuleForms = put.RuleForms || slices.ContainsFunc(put.Intents.Reflexes, needsBatchLevel) ||
-		slices.ContainsFunc(put.Intents.Senses, func(s intent.Sense) bool { return slices.ContainsFunc(s.Command, isScript) })
 	return put
 }
 
-// variableOfBatchLevel matches the variables that hosts below BatchLevel lack.
-var variableOfBatchLevel = lazyregexp.New(`\b(unit\.(in_use|mem_|cpu_)|sense\.(status|error|age_seconds|exists))`)
-
-// senseCounter matches the variables that make a rule fire on each event of a sense.
-var senseCounter = lazyregexp.New(`\bsense\.(count|subject)\b`)
-
-// needsBatchLevel reports whether hosts below BatchLevel cannot compile a rule's conditions, or would misread its commands.
-func needsBatchLevel(r intent.Reflex) bool {
-	for _, a := range r.Act {
-		if a.Op == "run" && slices.ContainsFunc(slices.Collect(maps.Values(a.Args)), isScript) {
-			return true
-		}
-	}
-
-	conditions := r.When + "\n" + r.Clear
-	return len(expr.NamedSenses(conditions)) > 0 || variableOfBatchLevel().MatchString(conditions) || r.For > 0 && senseCounter().MatchString(r.When)
-}
-
-// isScript reports whether a word of a command has several lines, a tab or syntax.LiteralOpen.
-func isScript(word string) bool {
-	return strings.ContainsAny(word, "\n\t") || strings.Contains(word, syntax.LiteralOpen)
-}
-
-// conditionUsesSizeOrRequests reports whether a rule's conditions use syntax that older releases lack: a size literal, or
-// one of the "requests.*" variables.
-func conditionUsesSizeOrRequests(r intent.Reflex) bool {
-	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
-		return expr.HasSize(condition) || expr.UsesVariablePrefix(condition, "requests")
-	})
-}
-
-// explicitDaysLevel is the first mesh level at which all voters can parse the schedules that cron.WithDebianDayMatching writes.
-const explicitDaysLevel = 4
-
-// DisambiguateCronDays returns a user's intents with each schedule rewritten by cron.WithDebianDayMatching. It leaves the schedules
-// unchanged while some voter cannot parse that form.
-func (s *State) DisambiguateCronDays(intents intent.Intents) intent.Intents {
-	if s.level >= explicitDaysLevel {
-		intents.Apps = slices.Clone(intents.Apps)
-		for i := range intents.Apps {
-			intents.Apps[i].Schedule = cron.WithDebianDayMatching(intents.Apps[i].Schedule)
-		}
+// DisambiguateCronDays returns a user's intents with each schedule rewritten by cron.WithDebianDayMatching.
+func DisambiguateCronDays(intents intent.Intents) intent.Intents {
+	intents.Apps = slices.Clone(intents.Apps)
+	for i := range intents.Apps {
+		intents.Apps[i].Schedule = cron.WithDebianDayMatching(intents.Apps[i].Schedule)
 	}
 	return intents
 }

@@ -74,9 +74,8 @@ func (s *State) RebuildAfterQuorumLoss(c QuorumRecovery) (*State, []topology.Ado
 	t.queueSettingChangeEvent(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
 	ed := newCommandDispatcher(t)
 
-	// Raise the mesh level, because a Raft server of an earlier release cannot distinguish the recovered log from the old
-	// one.
-	if r := ed.settings.raiseMeshLevel(RaiseFeatureLevel{Level: RetentionLevel}); r != nil {
+	// Raise the mesh to the floor, because a Raft server below it may not distinguish the recovered log from the old one.
+	if r := ed.settings.raiseMeshLevel(RaiseFeatureLevel{Level: MinLevel}); r != nil {
 		return nil, nil, r
 	}
 

@@ -77,9 +77,6 @@ func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Res
 	for i := range r.Apps {
 		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
 		r.Apps[i].Loaded = topology.LoadResult{}
-		if present.level < BatchLevel {
-			r.Apps[i].Proofs, r.Apps[i].FailedBackups, r.Apps[i].Overwritten = nil, nil, nil
-		}
 	}
 	return r
 }
@@ -92,9 +89,6 @@ func (r Restore) AdaptedToMesh(target *State) Restore {
 		return r
 	}
 	r.FormerMeshes = append(slices.Clone(r.FormerMeshes), FormerMesh{ID: r.MeshID})
-	if target.level < RepairLevel {
-		r.FormerMeshes = nil
-	}
 
 	r.MeshID, r.Era, r.Placements, r.Apps = target.meshID, 0, nil, slices.Clone(r.Apps)
 	for i, a := range r.Apps {

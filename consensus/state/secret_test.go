@@ -269,22 +269,6 @@ func TestSnapshotRestoreKeepsCurrentSecretsAndListsUndecryptableOnes(t *testing.
 	}
 }
 
-func TestSecretsRequireUpgradedVoters(t *testing.T) {
-	w := newWorld(t)
-	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, uses("pw", ""))}}}}} {
-		if err := ThisRelease().CheckCommand(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {
-			t.Errorf("%+v: %v", c, err)
-		}
-	}
-	w = withSecret(t, "")
-	w.putBound(NewApp("web", 1, uses("pw", "")))
-	old := HostObs{Alive: true, Reported: true, HostFacts: HostFacts{SliceIndex: UpToDate, CPU: 1, Memory: 1 << 30}, LevelsBehind: Level - AccessLevel + 1}
-	d := planner.Decide(w.State, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
-	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
-		t.Errorf("on hosts of an earlier release: %+v", d)
-	}
-}
-
 func TestReplacedSecretValuesAreKeptForSevenDays(t *testing.T) {
 	w := withSecret(t, "")
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RetentionLevel}})

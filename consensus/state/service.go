@@ -14,9 +14,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// ServiceLevel is the mesh level that introduced service addresses, the stable virtual IPs of apps.
-const ServiceLevel = 2
-
 // Service is the stable virtual IP of an app, like a ClusterIP in Kubernetes. Every app with ports or with its own network
 // has one. The record stays after the app is deleted, so a recreated app gets the same IP and its clients keep working. A
 // single copy can have such an IP too; see PeerService.

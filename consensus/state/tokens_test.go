@@ -2,7 +2,6 @@ package state_test
 
 import (
 	"bytes"
-	"errors"
 	"reflect"
 	"slices"
 	"strconv"
@@ -124,14 +123,6 @@ func TestTokenCommandsStayCompatibleWithOlderVoters(t *testing.T) {
 		app, _ := w.State.App("web")
 		if by := app.History[0].By; level < AccessLevel && (facts != 0 || by != "") || level == AccessLevel && (facts != 3 || by != "operator/ann") {
 			t.Errorf("level %d: %d facts, history by %q", level, facts, by)
-		}
-	}
-	for _, c := range []Command{
-		putToken("t", TokenTerms{}), joinOf("h1", "t"), {UseToken: &UseToken{}},
-		{Thaw: &Thaw{User: "ann"}}, {PutToken: &PutToken{Ended: []string{"t"}}},
-	} {
-		if err := ThisRelease().CheckCommand(c, AccessLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
-			t.Errorf("%+v fits the level before: %v", c, err)
 		}
 	}
 }

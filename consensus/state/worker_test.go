@@ -40,11 +40,6 @@ func TestWorkerFlagSurvivesARestore(t *testing.T) {
 	if h, _ := w.State.Host("w1"); !h.Worker {
 		t.Errorf("after a restore: %+v", h)
 	}
-	for _, c := range []Command{putToken("x", TokenTerms{Worker: true}), workerJoin("w2", "workers")} {
-		if ThisRelease().CheckCommand(c, RetentionLevel-1) == nil {
-			t.Errorf("a voter of an earlier release would get %+v", c)
-		}
-	}
 }
 
 func TestWorkerCannotTakeATrustedHostsName(t *testing.T) {

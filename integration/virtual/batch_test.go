@@ -1,7 +1,6 @@
 package virtual
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"reflect"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 )
 
@@ -70,25 +68,6 @@ func TestRetriedBatchRequestGetsTheOriginalResponse(t *testing.T) {
 			if len(first.Results) != count || !reflect.DeepEqual(first, again) {
 				t.Errorf("the answers are %s and %s", first.Results, again.Results)
 			}
-		}
-	})
-}
-
-// The voters can go back to release 0.5 as long as the mesh stays at its level.
-func TestBatchedCommandsDoNotRaiseTheFeatureLevelOfAnOlderMesh(t *testing.T) {
-	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
-		h := m.Hosts[0]
-		h.called, m.cfg.Program = "solo", anyProgram
-		Sleep(time.Until(unpackData(t, "testdata/d2ffad4", h.dir).Add(time.Hour))) // advance the clock until the certificates are valid
-		h.Start()
-		stopTogether(t, m, "kept", "boxed")
-
-		snapshot, err := client.New(hidden.With(client.Config{}, h.Client)).Snapshot(t.Context())
-		m.must("save a snapshot", err)
-		saved, err := state.ReadBackup(bytes.NewReader(snapshot.Data))
-		m.must("read the snapshot", err)
-		if level := saved.State.FeatureLevel(); level != state.BatchLevel-1 {
-			t.Errorf("the mesh has level %d", level)
 		}
 	})
 }

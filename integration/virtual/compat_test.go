@@ -109,6 +109,10 @@ func openData(t *testing.T, released string) {
 		if _, err := os.Stat(filepath.Join(awaitStart(h, "packed").Package, "run.sh")); err != nil {
 			t.Errorf("the program of the package: %v", err)
 		}
+		if level := meshLevel(m); level != state.MinLevel { // and no higher, so that the host can go back to the last release
+			t.Errorf("the mesh has level %d", level)
+		}
+
 		if want.Exec != nil {
 			checkCopies(t, h, want.Exec.Prints)
 		}
@@ -180,6 +184,10 @@ func readSnapshot(t *testing.T, released string) {
 
 	if b.State.MeshID() != want.Settings["id"] || b.State.MeshName() != want.Settings["name"] {
 		t.Errorf("mesh %s (%s)", b.State.MeshName(), b.State.MeshID())
+	}
+
+	if raised := b.State.RaisedToFloor(); raised.FeatureLevel() != state.MinLevel || len(raised.Apps()) != len(want.Versions) {
+		t.Errorf("a plan against the snapshot sees level %d and %d apps", raised.FeatureLevel(), len(raised.Apps()))
 	}
 
 	apps := map[string]string{}

@@ -60,6 +60,7 @@ type Host struct {
 	// These apply from the next start on.
 	hostname       string // if it is set, the configuration has a name only if called is set
 	arch           string
+	level          uint // of an earlier release that its agent simulates; 0: this release
 	init           bool // configured
 	awaitsOperator bool // its agent has left a mesh since the last boot
 }
@@ -303,7 +304,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
 		Interfaces: lifeInterfaces{h.links, l.driver.gone},
 
-		CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError, Hostname: h.hostname, Arch: h.arch, Lease: h.mesh.cfg.Lease,
+		CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError, Hostname: h.hostname, Arch: h.arch, Level: h.level, Lease: h.mesh.cfg.Lease,
 	}
 	if h.hostname != "" {
 		cfg.Name = h.called

@@ -40,7 +40,7 @@ func TestReplacedServerLosesItsRaftConnections(t *testing.T) {
 		if err := leader.Get(t.Context(), "/v1/snapshot/keys", nil, &k); err != nil {
 			t.Fatal(err)
 		}
-		conn := m.dialMesh(leader, former, trust.ALPNRaftProved)
+		conn := m.dialMesh(leader, former, trust.ALPNRaft)
 		defer conn.Close()
 		err := trust.Send(conn, trust.Authority{CertPEM: k.Keys.CACert, KeyPEM: k.Keys.CAKey}, "raft call", map[string]string{"server": serverOf(former)})
 		if err == nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
@@ -125,42 +124,6 @@ func TestBackupTargetRejectsADifferentRepository(t *testing.T) {
 		n.declare()
 		if n.chore(n.c.CheckBackupTarget, ""); n.files("snapshots") != before+1 {
 			t.Errorf("%d of %d backups are left in an append-only target", n.files("snapshots"), before+1)
-		}
-	})
-}
-
-func TestOlderBackupTargetGetsItsRepositoryID(t *testing.T) {
-	restictest.Need(t)
-	t.Setenv("PATH", restictest.HurriedPath(t))
-	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
-		h, released := m.Hosts[0], filepath.Join("testdata", "0715f4f")
-		h.called, m.cfg.Program = "solo", anyProgram
-		Sleep(time.Until(unpackData(t, released, h.dir).Add(time.Hour)))
-		for app := range readExpectation(t, released).Versions {
-			m.ledger.want(app, 1)
-		}
-		h.Start()
-		m.Await(time.Minute, "the mesh goes on", func(ctx context.Context) error { return h.Get(ctx, "/v1/sets", nil, nil) })
-		n := declareNAS(t, m, restictest.Quick(t))
-		stored := func() (level uint, target state.BackupTarget) {
-			snap, err := n.c.Snapshot(t.Context())
-			m.must("snapshot", err)
-			b, err := state.ReadBackup(strings.NewReader(string(snap.Data)))
-			m.must("snapshot", err)
-			target, _ = b.State.BackupTarget("nas")
-			return b.State.FeatureLevel(), target
-		}
-		mount := n.unmount()
-		n.list("there is no repository")
-		mount()
-		if level, target := stored(); level >= state.LineageLevel || target.RepositoryID != "" {
-			t.Fatalf("level %d, %+v", level, target)
-		}
-		n.spec.AppendOnly = true // it raises the level
-		n.declare()
-		Sleep(time.Minute)
-		if _, target := stored(); target.RepositoryID == "" || target.Check.Count != 1 {
-			t.Errorf("want an id, and no further check: %+v", target)
 		}
 	})
 }

@@ -15,7 +15,10 @@ func APIError(err error) error {
 	var already *api.Error
 	var moved *consensus.NotLeaderError
 	var above *state.FeatureTooNewError
+	var below *consensus.FloorError
 	switch {
+	case errors.As(err, &below):
+		return api.Errorf(api.CodeRejected, "commit change: %v", below)
 	case errors.As(err, &above):
 		return api.Errorf(api.CodeRejected, "commit change: %v", above)
 	case errors.As(err, &already):

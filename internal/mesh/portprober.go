@@ -95,7 +95,7 @@ func BuildProbeRing(members []gossip.Member, now time.Time) reach.ProbeRing {
 	var hosts []reach.Host
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive || m.Status == gossip.StatusFailed && now.Sub(m.Since) < probeFailedFor {
-			hosts = append(hosts, reach.Host{Name: m.Name, Server: m.Tags[TagNATS] != "" && m.Tags[TagTried] != ""})
+			hosts = append(hosts, reach.Host{Name: m.Name, Server: m.Tags[TagNATS] != ""})
 		}
 	}
 	return reach.NewProbeRing(hosts)

@@ -36,7 +36,7 @@ type raftHello struct {
 // raftPeer is the other end of a Raft connection.
 type raftPeer struct {
 	hostID    string // host ID from the peer's certificate
-	server    string // Raft server ID that the peer claims or that was dialled; empty if an old release calls
+	server    string // Raft server ID that the peer claims or that was dialled
 	provedKey bool   // the peer has proved that it holds the key of the mesh's CA
 	isCaller  bool   // the peer opened the connection
 
@@ -45,9 +45,7 @@ type raftPeer struct {
 
 // raftAdmissionView holds what this host needs to know to admit or refuse a Raft connection.
 type raftAdmissionView struct {
-	requiresProof bool             // every Raft server of the mesh must prove that it holds the CA's key
-	levelUnknown  bool             // this host has no mesh state yet, so it cannot know whether a proof is required
-	status        consensus.Status // status of this host's Raft server
+	status consensus.Status // status of this host's Raft server
 
 	recoveries uint64 // how many quorum recoveries ("ganglion recover") this host knows of
 }
@@ -65,9 +63,7 @@ func (v raftAdmissionView) checkPeer(p raftPeer) error {
 		return fmt.Errorf("raft server %s belongs to another host", p.server)
 	case p.recoveries != v.recoveries:
 		return fmt.Errorf("the mesh was recovered %d times by the log of raft server %s, and %d times by this host's", p.recoveries, p.server, v.recoveries)
-	case p.server == "" && !v.requiresProof && !v.levelUnknown:
-		return nil
-	case p.isCaller && !p.provedKey, !p.isCaller && !p.provedKey && host == "" && v.requiresProof:
+	case !p.provedKey && (p.isCaller || host == ""):
 		return errors.New("the host has not proved that it is a raft server")
 	case v.excludesServer(p.server):
 		return fmt.Errorf("raft server %s is not in the configuration", p.server)
@@ -98,15 +94,11 @@ func AuthorityIn(state *state.State) trust.Authority {
 
 // raftAdmissionView returns the facts by which this host currently admits Raft connections.
 func (r *Roster) raftAdmissionView() raftAdmissionView {
-	held := r.assignments.Current()
-	v := raftAdmissionView{requiresProof: held.Level >= state.AccessLevel, levelUnknown: held.MeshID == ""}
+	var v raftAdmissionView
 	if node := r.raft.Node(); node != nil {
-		founded := node.BootstrapState()
-		v.requiresProof = v.requiresProof || founded.FeatureLevel() >= state.AccessLevel
-		v.levelUnknown = v.levelUnknown && founded.MeshID() == ""
 		v.status = node.Status()
 	}
-	v.recoveries = state.RecoveryCountInLogIndex(cmp.Or(v.status.LogEnd, held.Index))
+	v.recoveries = state.RecoveryCountInLogIndex(cmp.Or(v.status.LogEnd, r.assignments.Current().Index))
 	return v
 }
 
@@ -125,10 +117,6 @@ func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p ra
 	}
 
 	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), isCaller: true}
-	if cs.NegotiatedProtocol != trust.ALPNRaftProved {
-		return p, r.raftAdmissionView().checkPeer(p)
-	}
-
 	var hello raftHello
 	if p.provedKey, err = r.self.Identity.ReceiveAndVerify(conn, raftCall, &hello); err != nil {
 		return p, err
@@ -162,21 +150,19 @@ var errDiverged = errors.New("the log of the only voter was put back from a back
 func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
 	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), server: server}
-	if cs.NegotiatedProtocol == trust.ALPNRaftProved {
-		if err := trust.Send(conn, AuthorityOf(r.raft.Node()), raftCall, r.raftHello()); err != nil {
-			return p, err
-		}
-		var hello raftHello
-		if p.provedKey, err = r.self.Identity.ReceiveAndVerify(conn, raftAnswer, &hello); err != nil {
-			return p, err
-		}
-		if hello.Server != server {
-			return p, errors.New("another raft server has that address")
-		}
-		p.recoveries = hello.Recoveries
-		if err := r.sendLogDivergenceVerdict(conn, hello.Tail); err != nil {
-			return p, err
-		}
+	if err := trust.Send(conn, AuthorityOf(r.raft.Node()), raftCall, r.raftHello()); err != nil {
+		return p, err
+	}
+	var hello raftHello
+	if p.provedKey, err = r.self.Identity.ReceiveAndVerify(conn, raftAnswer, &hello); err != nil {
+		return p, err
+	}
+	if hello.Server != server {
+		return p, errors.New("another raft server has that address")
+	}
+	p.recoveries = hello.Recoveries
+	if err := r.sendLogDivergenceVerdict(conn, hello.Tail); err != nil {
+		return p, err
 	}
 
 	v := r.raftAdmissionView()

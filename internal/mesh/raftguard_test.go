@@ -18,9 +18,9 @@ func TestWhichPeersAreAdmittedToRaft(t *testing.T) {
 		for _, id := range peers {
 			st.Peers = append(st.Peers, consensus.Peer{ID: id})
 		}
-		return raftAdmissionView{requiresProof: true, status: st}
+		return raftAdmissionView{status: st}
 	}
-	proved, earlier := raftPeer{hostID: host, server: named, provedKey: true, isCaller: true}, raftPeer{hostID: host, isCaller: true}
+	proved := raftPeer{hostID: host, server: named, provedKey: true, isCaller: true}
 	for _, c := range []struct {
 		name string
 		view raftAdmissionView
@@ -31,17 +31,13 @@ func TestWhichPeersAreAdmittedToRaft(t *testing.T) {
 		{"an unlisted server calls", follower("x", 0), proved, false},
 		{"the leader calls a server that catches up", follower(named, 0), proved, true},
 		{"an unlisted server calls one that was away", follower("x", time.Hour), proved, true},
-		{"the leader calls an empty server", raftAdmissionView{levelUnknown: true}, proved, true},
-		{"a host calls an empty server", raftAdmissionView{requiresProof: true}, raftPeer{hostID: host, server: named, isCaller: true}, false},
+		{"the leader calls an empty server", raftAdmissionView{}, proved, true},
+		{"a host calls an empty server", raftAdmissionView{}, raftPeer{hostID: host, server: named, isCaller: true}, false},
 		{"a voter calls as the server of another host", follower("x", 0, named), raftPeer{hostID: "other", server: named, provedKey: true, isCaller: true}, false},
-		{"an earlier release calls below the level", raftAdmissionView{}, earlier, true},
-		{"an earlier release calls at the level", raftAdmissionView{requiresProof: true}, earlier, false},
-		{"an earlier release calls while the level is unknown", raftAdmissionView{levelUnknown: true}, earlier, false},
-		{"an empty server answers", raftAdmissionView{requiresProof: true}, raftPeer{hostID: host, server: named}, true},
+		{"an empty server answers", raftAdmissionView{}, raftPeer{hostID: host, server: named}, true},
 		{"another host answers for it", raftAdmissionView{}, raftPeer{hostID: "other", server: named}, false},
-		{"an earlier release answers below the level", raftAdmissionView{}, raftPeer{hostID: host, server: legacy}, true},
-		{"an upgraded server answers", raftAdmissionView{requiresProof: true}, raftPeer{hostID: host, server: legacy, provedKey: true}, true},
-		{"a host without the log answers for it", raftAdmissionView{requiresProof: true}, raftPeer{hostID: host, server: legacy}, false},
+		{"an upgraded server answers", raftAdmissionView{}, raftPeer{hostID: host, server: legacy, provedKey: true}, true},
+		{"a host without the log answers for it", raftAdmissionView{}, raftPeer{hostID: host, server: legacy}, false},
 	} {
 		if err := c.view.checkPeer(c.peer); c.may != (err == nil) {
 			t.Errorf("%s: %v; admitted: want %t", c.name, err, c.may)

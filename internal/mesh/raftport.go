@@ -3,7 +3,6 @@ package mesh
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -58,17 +57,15 @@ func (p *RaftPort) NewStreamLayer() consensus.StreamLayer {
 func (p *RaftPort) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
-	var errs [2]error
-	for i, proto := range []string{trust.ALPNRaftProved, trust.ALPNRaft} {
-		work.Go(func() {
-			defer cancel()
-			errs[i] = Serve(ctx, p.mux.Listener(proto), func(conn *tls.Conn) { p.admit(ctx, conn) })
-		})
-	}
+	var err error
+	work.Go(func() {
+		defer cancel()
+		err = Serve(ctx, p.mux.Listener(trust.ALPNRaft), func(conn *tls.Conn) { p.admit(ctx, conn) })
+	})
 	p.recheckPeers(ctx)
 	cancel()
 	work.Wait()
-	return errors.Join(errs[:]...)
+	return err
 }
 
 // Serve calls handle in a new goroutine for each connection from a listener of trust.Mux. When ctx ends, it closes the
@@ -222,7 +219,7 @@ func (l *streamLayer) Dial(server, addr string, timeout time.Duration) (net.Conn
 		}
 	}()
 
-	conn, err := l.owner.connections.Dial(ctx, addr, trust.ALPNRaftProved, trust.ALPNRaft)
+	conn, err := l.owner.connections.Dial(ctx, addr, trust.ALPNRaft)
 	if err != nil {
 		return nil, err
 	}

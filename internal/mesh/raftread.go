@@ -86,7 +86,7 @@ func (v AssignmentsVersion) before(other AssignmentsVersion) bool {
 // ParseWait returns how long to hold a blocking read, given its query. That is AssignmentsWait, unless the host asks for
 // longer.
 func ParseWait(q url.Values) time.Duration {
-	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16) // hosts of earlier releases send no wait parameter
+	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16)
 	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -32,6 +33,7 @@ type LocalRaftServer struct {
 	setWarning      func(text string) // sets the host warning that explains why the server is closed; "" clears it
 	committed       func(time.Duration)
 	slowdown        func() int
+	release         state.SupportedFeatures
 	log             *slog.Logger
 
 	mu           sync.Mutex // serialises starting and stopping the Raft server
@@ -60,7 +62,7 @@ const (
 	steadyRun = time.Minute
 )
 
-// RaftConfig configures a LocalRaftServer. Every field but Committed and Slowdown is required.
+// RaftConfig configures a LocalRaftServer. Every field but Committed, Slowdown and Release is required.
 type RaftConfig struct {
 	Dir        string
 	Watermark  string // file that records how far the Raft log has reached; see consensus.Config
@@ -68,6 +70,7 @@ type RaftConfig struct {
 	Self       *Self
 	Pool       *gossip.Pool
 	Port       *RaftPort
+	Release    state.SupportedFeatures
 	Notes      *HostWarnings
 	Moved      func()              // called when a server starts or stops
 	Committed  func(time.Duration) // called with the duration of each Raft commit; see consensus.Config
@@ -80,7 +83,7 @@ func NewLocalRaftServer(cfg RaftConfig) *LocalRaftServer {
 	s := &LocalRaftServer{
 		dir: cfg.Dir, watermarkFile: cfg.Watermark, supersededFile: cfg.Superseded, host: cfg.Self.Name,
 		hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.NewStreamLayer, log: cfg.Logger, onChange: cfg.Moved,
-		committed: cfg.Committed, slowdown: cfg.Slowdown,
+		committed: cfg.Committed, slowdown: cfg.Slowdown, release: cfg.Release,
 		resolve:         func(id string) (string, bool) { return raftServerAddr(cfg.Pool, id) },
 		hasLowDiskSpace: func(id string) bool { return hasLowDiskSpace(cfg.Pool, id) },
 		setWarning:      func(text string) { cfg.Notes.Set(troubles.HostFault, "raft", text) },
@@ -142,7 +145,7 @@ func (s *LocalRaftServer) openServer(initialize func(*consensus.Node) error) (*c
 func (s *LocalRaftServer) config() consensus.Config {
 	return consensus.Config{
 		Dir: s.dir, Watermark: s.watermarkFile, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.hasLowDiskSpace,
-		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
+		Committed: s.committed, Slowdown: s.slowdown, Release: s.release, Logger: s.log,
 	}
 }
 

@@ -41,7 +41,6 @@ func NewRouter(m Membership) *Router {
 }
 
 // LeaderFromGossip returns the address and the term of the leader that gossip names; "" if it names none.
-// Leaders of earlier releases do not announce themselves.
 func (r *Router) LeaderFromGossip() (addr string, term uint64) {
 	for _, m := range r.pool.Tagged(TagLeader) {
 		if t, _ := strconv.ParseUint(m.Tags[TagLeader], 10, 64); t > term {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"strconv"
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -22,19 +23,25 @@ const (
 	TagStream     = "js"    // present if the setting nats_stream is on
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
 	TagLevel      = "level" // the mesh level that the agent supports; see state.Level
-	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
+	TagVersion    = "v"     // the agent's version, for display only
 	TagArch       = "ar"    // the host's architecture. A new leader needs it also for the hosts that are lost
 	TagSecretKeys = "sk"    // digest that shows which of the mesh's keys for encrypting secrets this host holds
 	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
 	TagWorker     = "wk"    // present if the host is a worker; see IsWorker
 	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
 	TagRepairs    = "fix"   // hashes of the rules with local_repair that have a target on the host
-	TagTried      = "try"   // set if its NATS ports may be probed with an empty connection; older agents log that as an error
+	TagTried      = "try"   // always set: an agent of 0.6 probes the NATS ports of a host only if it is
 )
 
 // BitLowSpace is a flag in the health data that a host gossips. It means that the disk with the host's Raft log is nearly
 // full.
 const BitLowSpace = 1
+
+// LevelOf returns the mesh level that a member's agent supports. Only the first release, of level 0, has no such tag.
+func LevelOf(m gossip.Member) uint {
+	level, _ := strconv.ParseUint(m.Tags[TagLevel], 10, 32)
+	return uint(level)
+}
 
 // ByName indexes members by name.
 func ByName(members []gossip.Member) map[string]gossip.Member {

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -160,9 +159,8 @@ func probeAddr(s *servicesSnapshot, m gossip.Member, p reach.Path) (addr netip.A
 	case !p.Link:
 		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])
 	case s.view.Network != nil:
-		// Check the peer's level, because older releases do not answer probes on the overlay network.
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
-		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= state.RepairLevel {
+		// A host below the floor may not answer probes on the overlay network. It would be cordoned, and lose its copies.
+		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && mesh.LevelOf(m) >= state.MinLevel {
 			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)
 		}
 	}

@@ -9,12 +9,10 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -125,8 +123,7 @@ func (c *portChecker) checkPorts(ctx context.Context, ports []int) error {
 func (c *portChecker) probeFromOtherHost(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
 	ports = ports[:min(len(ports), peerapi.MaxTried)]
 	peers := slices.DeleteFunc(slices.Clone(c.mesh.Pool.Members()), func(m gossip.Member) bool {
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
-		return m.Name == c.mesh.Self.Name || m.Status != gossip.StatusAlive || level < state.ServiceLevel
+		return m.Name == c.mesh.Self.Name || m.Status != gossip.StatusAlive
 	})
 	next, _ := slices.BinarySearchFunc(peers, c.mesh.Self.Name, func(m gossip.Member, name string) int { return cmp.Compare(m.Name, name) })
 

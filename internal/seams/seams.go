@@ -48,6 +48,8 @@ type Seams struct {
 	Fstab    string // in place of /etc/fstab
 	Hostname string // in place of the kernel's hostname
 	Arch     string // in place of the architecture of a host with Driver
+	// Level simulates an earlier release: the agent announces this level, founds a mesh at it, and has no floor.
+	Level uint
 	// RunProgram replaces the sandbox that runs live programs, which are user programs that compute declarations. It
 	// receives the bytes of the executable and the program's input.
 	RunProgram func(program, view []byte) (output []byte, err error)
@@ -80,6 +82,15 @@ func (s *Seams) FstabPath() string { return cmp.Or(s.Fstab, "/etc/fstab") }
 
 // Architecture returns the host's architecture, as Go names it.
 func (s *Seams) Architecture() string { return cmp.Or(s.Arch, runtime.GOARCH) }
+
+// Release returns the levels that the agent supports.
+func (s *Seams) Release() state.SupportedFeatures {
+	release := state.ThisRelease()
+	if s.Level != 0 {
+		release.Level, release.Floor = s.Level, 0
+	}
+	return release
+}
 
 // CertificateLifetime returns the validity period of the host certificates that this host signs.
 func (s *Seams) CertificateLifetime() time.Duration { return cmp.Or(s.CertificateLife, trust.HostLife) }

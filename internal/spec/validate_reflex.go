@@ -1,10 +1,6 @@
 package spec
 
-import (
-	"slices"
-
-	"github.com/ganglion-mesh/ganglion/intent"
-)
+import "github.com/ganglion-mesh/ganglion/intent"
 
 // ActLists returns the actions as they are written: each nested list is one element, and so is each other action.
 func ActLists(r intent.Reflex) (lists [][]intent.Action) {
@@ -16,9 +12,4 @@ func ActLists(r intent.Reflex) (lists [][]intent.Action) {
 		}
 	}
 	return lists
-}
-
-// Cordons reports whether the reflex has the action cordon().
-func Cordons(r intent.Reflex) bool {
-	return slices.ContainsFunc(r.Act, func(a intent.Action) bool { return a.Op == "cordon" })
 }

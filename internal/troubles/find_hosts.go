@@ -81,7 +81,7 @@ func warningsReportedByHost(h api.Host) []api.Note {
 }
 
 // findHostWarnings turns the warnings that hosts report about themselves into findings. Hosts with the same warning share one
-// finding. Hosts that are down are skipped.
+// finding. Hosts that are down are skipped, unless they block the mesh.
 func (f troubleFinder) findHostWarnings() (out []finding) {
 	var notes []api.Note // distinct notes in reported order; a host lists its most far-reaching fault first
 	byNote, up := map[api.Note][]string{}, 0
@@ -89,13 +89,14 @@ func (f troubleFinder) findHostWarnings() (out []finding) {
 		if h.Status == hostAlive && !h.Worker {
 			up++
 		}
-		if !isFailedAndSilent(h) {
-			for _, n := range warningsReportedByHost(h) {
-				if byNote[n] == nil {
-					notes = append(notes, n)
-				}
-				byNote[n] = append(byNote[n], h.Name)
+		for _, n := range warningsReportedByHost(h) {
+			if isFailedAndSilent(h) && n.Kind != VoterBlocksMesh {
+				continue
 			}
+			if byNote[n] == nil {
+				notes = append(notes, n)
+			}
+			byNote[n] = append(byNote[n], h.Name)
 		}
 	}
 

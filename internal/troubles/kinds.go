@@ -14,6 +14,7 @@ const (
 	MovesHeld          Kind = "moves-held"
 	Frozen             Kind = "frozen"
 	VoterMissing       Kind = "voter-missing"
+	VoterBlocksMesh    Kind = "voter-blocks-mesh"
 	Maintenance        Kind = "maintenance"
 	MaintenanceStopped Kind = "maintenance-stopped"
 	NotifyFails        Kind = "notify-fails"
@@ -35,6 +36,7 @@ const (
 	HostEvents      Kind = "host-events"
 	HostOverloaded  Kind = "host-overloaded"
 	HostLeaving     Kind = "host-leaving"
+	HostTooOld      Kind = "host-too-old"
 	HostFault       Kind = "host-fault"
 	HostCordoned    Kind = "host-cordoned"
 	PowerCut        Kind = "power-cut"
@@ -165,7 +167,8 @@ var Table = []TroubleDefinition{
 		Kind: GateShut, Level: Critical, Causes: []Kind{HostLost}, Text: "The failure gate is shut: lost hosts keep their copies.",
 		Advice: "Check the network, or remove the hosts that are gone for good. They are listed by:", Command: "hosts",
 	},
-	{Kind: MovesHeld, Level: Notice, Text: "No copy is moved for now."},
+	{Kind: VoterBlocksMesh, Level: Critical, Note: true, Text: "The mesh accepts no changes because of {voter|voters} {names}."},
+	{Kind: MovesHeld, Level: Notice, Causes: []Kind{VoterBlocksMesh}, Text: "No copy is moved for now."},
 	{Kind: Frozen, Level: Warning, Text: "{The mesh is} frozen.", Advice: endFreezeAdvice, Command: "thaw"},
 	{Kind: Maintenance, Level: Notice, Text: "The {reboot} of host {name} is under way.", Advice: "Follow it:", Command: "{reboot}"},
 	{
@@ -197,6 +200,7 @@ var Table = []TroubleDefinition{
 	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk, HostNetwork}, Text: hostsSubject + "cannot store or send all events."},
 	{Kind: HostOverloaded, Level: Warning, Note: true, Text: hostsSubject + "{is|are} overloaded."},
 	{Kind: HostLeaving, Level: Notice, Note: true, Text: hostsSubject + "{is|are} being removed."},
+	{Kind: HostTooOld, Level: Warning, Note: true, Text: hostsSubject + "{runs|run} a release that is too old."},
 	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{does|do} not work as {it|they} should."},
 	{
 		Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{has|have} almost no disk space left.",

@@ -6,7 +6,7 @@
 // ([Join], [ServeJoin]).
 //
 // All of a mesh's TCP traffic, except that between NATS servers and that of gossip, arrives on one port. There [Mux] splits
-// TLS 1.3 connections by ALPN: [ALPNRaftProved], [ALPNRaft], [ALPNH2], [ALPNNATS], [ALPNKeys] and [ALPNJoin]. The peer's
+// TLS 1.3 connections by ALPN: [ALPNRaft], [ALPNH2], [ALPNNATS], [ALPNKeys] and [ALPNJoin]. The peer's
 // mesh and role are checked inside the handshake, before any payload is read. Only [ALPNJoin] needs no client certificate.
 //
 // # Serving and calling HTTP
@@ -31,7 +31,7 @@
 //
 // # Validity and clocks
 //
-// The certificate of a host is valid for [HostLife], or for [LongLife] if the host cannot renew it. Once the time that [RenewalTime]
+// The certificate of a host is valid for [HostLife]. Once the time that [RenewalTime]
 // returns has come, a host that has the CA's key issues a new certificate for the same key ([Authority.Renew]).
 // [Identity.SetCertificate] then puts it into every TLS configuration of the identity.
 //

@@ -16,7 +16,8 @@ const (
 	largeEchoSize   = 1500 // more than a packet of Ethernet carries
 )
 
-// ErrNoEcho means that the mesh port has closed the connection without an answer, as an earlier release does.
+// ErrNoEcho means that the mesh port has closed the connection without an answer, as a host below the floor may.
+// Such a host must not count as unreachable, because it would lose its copies.
 var ErrNoEcho = errors.New("the mesh port sends no echo")
 
 // Echo asks for an echo on a new connection to a mesh port, and closes the connection. A large echo fills a packet in each

@@ -36,7 +36,7 @@ type JoinRequest struct {
 	Host    string `json:"host"`
 	HostID  string `json:"host_id"`
 	CSR     []byte `json:"csr"` // PEM or DER
-	// Renews is set if the host can renew its certificate, so that the certificate may be short-lived.
+	// Renews is always set. Without it, a leader of 0.6 signs a certificate for ten years.
 	Renews bool `json:"renews,omitempty"`
 	// Addrs lists the addresses of the joining host's interfaces, and Advertise is the address that it is configured to
 	// advertise. The receiving agent compares them with its own, to detect address conflicts between the two hosts.

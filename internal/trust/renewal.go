@@ -12,10 +12,8 @@ import (
 )
 
 const (
-	// HostLife is the lifetime of the certificate of a host that can renew it.
+	// HostLife is the lifetime of the certificate of a host.
 	HostLife = 90 * 24 * time.Hour
-	// LongLife is the lifetime of a CA, and of the certificate of a host that cannot renew it.
-	LongLife = longValidity
 
 	// A certificate becomes due for renewal after 50 % to 65 % of its lifetime; the constants are in thousandths. A 90-day
 	// certificate then has more than 30 days left, so monitoring raises no alert.

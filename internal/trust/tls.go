@@ -14,13 +14,11 @@ import (
 
 // The protocols of the mesh port, as ALPN names them.
 const (
-	ALPNRaft = "ganglion-raft/1"
+	ALPNRaft = "ganglion-raft/2" // both ends first prove that they are Raft servers
 	ALPNH2   = "h2"
 	ALPNNATS = "ganglion-nats/1" // NATS client protocol, with which another host subscribes to events
 	ALPNJoin = "ganglion-join/1"
 
-	// ALPNRaftProved is like ALPNRaft, but both ends first prove that they are Raft servers.
-	ALPNRaftProved = "ganglion-raft/2"
 	// ALPNKeys renews certificates and distributes gossip keys. Both ends prove that they hold the key of a host's
 	// certificate, which may have expired.
 	ALPNKeys = "ganglion-keys/1"

@@ -47,7 +47,6 @@ func checkNotExpired(leaf *x509.Certificate, owner Peer, now time.Time) error {
 	}
 	return &ExpiredError{
 		Whose: "host " + owner.Host, Issued: leaf.NotBefore, Ended: leaf.NotAfter, Clock: now,
-		Remedy: "host " + owner.Host + " renews it when it reaches a voter; " +
-			"if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
+		Remedy: "host " + owner.Host + " renews it when it reaches a voter; otherwise run ganglion leave there, then ganglion join",
 	}
 }

@@ -110,7 +110,7 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.Inspect
 		}
 		calls.Go(func() error {
 			var got peerapi.Inspection
-			if i.connections.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil { // earlier releases lack the route
+			if i.connections.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil {
 				i.record(m.Name, req, got, hostsWithFiles)
 			}
 			return nil

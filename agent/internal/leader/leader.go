@@ -55,7 +55,8 @@ type Config struct {
 	Lease  state.Timers
 	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
 	OnLead func(leads bool)                   // called when this host's term as leader begins and ends
-	// Beside runs in its own goroutine during each term as leader. Its context ends with the term.
+	// Beside runs in its own goroutine during each term as leader, once the mesh has reached the floor. Its context ends
+	// with the term.
 	Beside func(context.Context, *consensus.Node)
 	// ProgramArch fetches a package, and returns the architecture that its program needs, or "" for any.
 	ProgramArch func(context.Context, state.PackagedProgram) (string, error)
@@ -226,7 +227,11 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.permittedStops.beginTerm(time.Now())
 	beside.Go(func() { l.names.run(ctx, node) })
 	if l.cfg.Beside != nil {
-		beside.Go(func() { l.cfg.Beside(ctx, node) })
+		beside.Go(func() {
+			if awaitFloor(ctx, node) {
+				l.cfg.Beside(ctx, node)
+			}
+		})
 	}
 
 	l.lastDecision.Store(nil)
@@ -288,6 +293,18 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	}
 }
 
+// awaitFloor waits until the mesh has reached the floor. It returns false if ctx ends first.
+func awaitFloor(ctx context.Context, node *consensus.Node) bool {
+	for st := node.State(); node.BelowFloor(st) != nil; st = node.State() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-node.Changed(st.Revision()):
+		}
+	}
+	return true
+}
+
 // runPlanner runs the planner once and proposes the resulting commands. It returns the longest allowed wait until the next run,
 // and the minimum pause that applies even if something changes.
 func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state.State) (maxWait, minPause time.Duration) {
@@ -322,6 +339,14 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 	l.publisher.emitSilentHostEvents(obs, l.reports, st.Revision())
 	l.publisher.emitCordons(obs, st.Revision(), now)
 	if awaitsAnswers {
+		return leaderTick, restPerItem * time.Duration(len(obs.Hosts))
+	}
+
+	if below := node.BelowFloor(st); below != nil { // the voter manager raises the level as soon as it can
+		held := &planner.Decision{Held: below.Error()}
+		if before := l.lastDecision.Swap(held); len(below.Voters) > 0 && (before == nil || before.Held != held.Held) {
+			l.log.Warn("nothing is planned", "why", held.Held)
+		}
 		return leaderTick, restPerItem * time.Duration(len(obs.Hosts))
 	}
 

@@ -37,7 +37,7 @@ func (hr *HostReports) assessReachability(st *state.State, obs state.Observation
 	defer hr.mu.Unlock()
 
 	isWitness := func(h *state.Host) bool {
-		return !h.Worker && obs.Hosts[h.Name].HasRecentReport() && obs.Hosts[h.Name].LevelsBehind == 0 && hr.byHost[h.Name].Services != nil
+		return !h.Worker && obs.Hosts[h.Name].HasRecentReport() && !obs.Hosts[h.Name].BelowFloor() && hr.byHost[h.Name].Services != nil
 	}
 	q := &reachabilityVerdicts{reports: map[string][]reach.PathReport{}}
 	for name, r := range hr.byHost {

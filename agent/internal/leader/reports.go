@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -454,8 +453,7 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 	if m.Name == "" { // gossip does not know the host
 		ho.DownFor = ho.ReportAge
 	} else {
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
-		ho.LevelsBehind = uint(state.Level - min(max(level, 0), state.Level))
+		ho.LevelsBehind = state.Level - min(mesh.LevelOf(m), state.Level)
 	}
 
 	// Everything below needs a report, except that a cordon may also come from gossip.
@@ -486,12 +484,7 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 
 	ho.Files = copiesWithFiles(r.Report, ho.LevelsBehind)
 	ho.NoImages = r.ImageArch == ""
-	ho.Arch = cmp.Or(ho.Arch, ho.ImageArch) // an earlier release has no tag for it
-	// The mesh level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
-	// volumes, so that reveals level 0.
-	if m.Name == "" && !r.Volumes {
-		ho.LevelsBehind = state.Level
-	}
+	ho.Arch = cmp.Or(ho.Arch, ho.ImageArch) // gossip may not know the host yet
 
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
 	if r.Services == nil || r.Services.Mode != api.ServicesKernel {

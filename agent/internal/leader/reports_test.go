@@ -136,17 +136,6 @@ func TestTimeThatAReadyCopySpendsStoppingDoesNotCountAsUnready(t *testing.T) {
 	}
 }
 
-func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
-	for volumes, want := range map[bool]uint{false: state.Level, true: 0} {
-		o := newHostReports(paceOf(5))
-		o.byHost["h1"] = receivedReport{Report: peerapi.Report{HostID: "1", Volumes: volumes}}
-		obs := o.observe([]state.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
-		if got := obs.Hosts["h1"].LevelsBehind; got != want {
-			t.Errorf("volumes %v: LevelsBehind is %d", volumes, got)
-		}
-	}
-}
-
 func TestLeaderSeesHowManyFeatureLevelsAHostIsBehind(t *testing.T) {
 	for level, want := range map[string]uint{"": state.Level, "3": state.Level - 3, fmt.Sprint(state.Level): 0, "1000": 0} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
@@ -208,6 +197,17 @@ func TestDeltaReportRequiresItsBaseReport(t *testing.T) {
 	} {
 		if _, ok := refused(); ok {
 			t.Errorf("changes of %s were taken", why)
+		}
+	}
+}
+
+// A new leader may have a host's report before gossip has told it of the host, or neither.
+func TestHostThatGossipDoesNotKnowIsNotBelowTheFloor(t *testing.T) {
+	o := newHostReports(paceOf(5))
+	o.byHost["h1"] = receivedReport{Report: peerapi.Report{HostID: "1"}}
+	for name, h := range o.observe([]state.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}}, nil, time.Now()).Hosts {
+		if h.BelowFloor() {
+			t.Errorf("%s counts as %d levels behind", name, h.LevelsBehind)
 		}
 	}
 }

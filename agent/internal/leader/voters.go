@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -135,9 +134,8 @@ func (v *voterManager) candidates(st *state.State, servers []consensus.Peer, now
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
-		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest level
-		id := mesh.RaftServerIDOf(m, h.ID)
-		if st.FeatureLevel() >= state.AccessLevel && isUnlistedLegacyServer(id, servers) {
+		level, id := mesh.LevelOf(m), mesh.RaftServerIDOf(m, h.ID)
+		if isUnlistedLegacyServer(id, servers) {
 			// Pretend that the server runs the oldest release, so that the leader stops it. The host can then start a fresh
 			// one.
 			level = 0
@@ -147,7 +145,7 @@ func (v *voterManager) candidates(st *state.State, servers []consensus.Peer, now
 			Addr:  m.Tags[mesh.TagMesh],
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
-			Since: m.Since, Leaving: v.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
+			Since: m.Since, Leaving: v.isRetiring(h.ID, now), Level: level, LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
 			Drained:     h.Drain != topology.DrainNone || maintenance.Vacates(h.Name) || slices.Contains(v.cordoned, h.Name),
 			Unreachable: earlier(v.backoff.failingSince(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), v.portBlockedSince[h.Name]),
 		})

@@ -77,9 +77,6 @@ func alarmsFor(decl state.Notify, v troubles.Verdict, st *state.State) troubles.
 	if spec.OnlySet {
 		seen.List = filterAlarmsByAppSet(seen.List, decl.Set, st)
 	}
-	for i := 0; st.FeatureLevel() < state.LineageLevel && i < len(seen.List); i++ {
-		seen.List[i].Cause = "" // older voters do not know this field, so it must not go into the Raft log
-	}
 	return seen
 }
 

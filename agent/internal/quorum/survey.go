@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -57,26 +56,20 @@ func (r *Recoverer) querySurvivors(ctx context.Context, lost []string) ([]surviv
 	others := slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
 		return h.Status != gossip.StatusAlive || h.Name == m.Self.Name || slices.Contains(lost, h.Name)
 	})
-	answers, errs := make([]survivorReport, len(others)), make([]error, len(others))
+	answers := make([]survivorReport, len(others))
 	forEachInParallel(len(others), func(i int) {
 		ctx, cancel := context.WithTimeout(ctx, m.Pace.ScaleByLoad(surveyTimeout))
 		defer cancel()
 		a := survivorReport{addr: others[i].Tags[mesh.TagMesh]}
-		errs[i] = m.Links.ClientForMember(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
+		err := m.Links.ClientForMember(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
 		if mesh.IsWorker(others[i]) { // a worker has no Raft log; use the host ID that the connection has verified
-			a.Survey, errs[i] = peerapi.Survey{Survivor: a.Survivor}, nil
+			a.Survey, err = peerapi.Survey{Survivor: a.Survivor}, nil
 			a.Worker, a.ID, a.Assignments.Term = true, others[i].Tags[mesh.TagHostID], 0
 		}
-		if errs[i] == nil && a.Name == others[i].Name {
+		if err == nil && a.Name == others[i].Name {
 			answers[i] = a
 		}
 	})
-
-	for i, err := range errs {
-		if api.CodeOf(err) == api.CodeNotFound {
-			return nil, refusalf("host %s runs an earlier release; upgrade its package, and try again", others[i].Name)
-		}
-	}
 
 	answers = append(slices.DeleteFunc(answers, func(a survivorReport) bool { return a.Name == "" }), survivorReport{local, m.Self.Addr()})
 	slices.SortFunc(answers, func(a, b survivorReport) int { return cmp.Compare(a.Name, b.Name) })

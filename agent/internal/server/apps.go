@@ -42,7 +42,7 @@ func (aa *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	if err := checkNotOwnedByLiveProgram(r, st, "apply", req.Set, state.KeysOf(req.Intents)...); err != nil {
 		return nil, err
 	}
-	req.Intents = state.SecretsOf(st).PinCurrentVersions(st.DisambiguateCronDays(req.Intents))
+	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
 	return aa.declare(r, st, req)
 }
 
@@ -249,7 +249,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 
 	intents := admitted.intents
-	scenario, err := admit.WhatIfOf(req, st.DisambiguateCronDays(intents), aa.view.voterNames())
+	scenario, err := admit.WhatIfOf(req, state.DisambiguateCronDays(intents), aa.view.voterNames())
 	if err != nil {
 		return nil, err
 	}

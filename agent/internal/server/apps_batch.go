@@ -189,11 +189,11 @@ func (aa *appsAPI) draftSecretRollback(r *http.Request, op api.Operation) (any, 
 }
 
 // commitAll commits the commands of a draft, records their revisions, and returns how many are committed. It uses one log
-// entry if they fit in one. Below BatchLevel it commits them in turn, so that an everyday command does not raise the level.
+// entry if they fit in one.
 func (aa *appsAPI) commitAll(r *http.Request, d *draft) (committed int, _ error) {
 	needsOwnEntry := func(c state.Command) bool { return !c.FitsInBatch() }
 	fit := len(d.commands) <= state.MaxBatch && !slices.ContainsFunc(d.commands, needsOwnEntry)
-	if fit && len(d.commands) > 1 && d.state.FeatureLevel() >= state.BatchLevel {
+	if fit && len(d.commands) > 1 {
 		res, err := commit(r, aa.raft, state.Command{Batch: &state.Batch{Commands: d.commands}})
 		if err != nil {
 			return 0, err

@@ -123,10 +123,6 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := checkRestoreHost(r, st, move, req.Host); err != nil {
 		return nil, err
 	}
-	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > state.Level-state.LineageLevel {
-		return nil, api.Errorf(api.CodeRejected,
-			"recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
-	}
 
 	// Describe the recovery, with its warnings.
 	app, _ := st.App(key.App)

@@ -89,10 +89,6 @@ func (d *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("ask host %s: %w", name, err)
 	}
-	if resp.StatusCode == http.StatusNotFound {
-		_ = resp.Body.Close()
-		return api.Errorf(api.CodeNotYet, "ask host %s: its agent is of an earlier release; upgrade it", name)
-	}
 	copyResponse(w, resp)
 	return nil
 }

@@ -43,10 +43,6 @@ func (s appStatuses) addIngressReports(current *state.State, obs state.Observati
 				presumeCopiesWithoutAgent(st, obs)
 			}
 		}
-		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(s); i++ {
-			// An older agent reports only failing apps. Assume that its ingress gets successful responses from all apps.
-			s[i].Served = true
-		}
 	}
 }
 

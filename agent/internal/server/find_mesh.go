@@ -71,7 +71,7 @@ func (l *localAPI) findMember(ctx context.Context, seed string) (string, error) 
 		return "", errors.New("that is this host")
 	}
 
-	// A worker may not ask for the gossip port, and an earlier release does not say it. Hosts usually share it.
+	// A worker may not ask for the gossip port. Hosts usually share it.
 	var other api.Version
 	if l.connections.Client(addr).Get(ctx, "/v1/version", nil, &other) != nil || other.GossipPort == 0 {
 		_, other.GossipPort = l.pool.LocalAddr()

@@ -101,10 +101,7 @@ func (a *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	if c, err := callerOf(r); err == nil && (c.isAgent() || c.via == callerLocal) {
 		by = c.peer.Host
 	}
-	thaw := state.Thaw{Epoch: max(a.freeze.Epoch(), st.LastThaw().Epoch) + 1, By: by}
-	if st.FeatureLevel() >= state.AccessLevel {
-		thaw.User = requesterOf(r)
-	}
+	thaw := state.Thaw{Epoch: max(a.freeze.Epoch(), st.LastThaw().Epoch) + 1, By: by, User: requesterOf(r)}
 	if _, err := commit(r, a.raft, state.Command{Thaw: &thaw}); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -70,6 +71,7 @@ func (a *hostsAPI) listHosts(r *http.Request, st *state.State) []api.Host {
 		if line.Status != statusJoining {
 			line.Notes = append(mesh.WarningsFromTexts(troubles.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
+		line.Notes = append(a.releaseNotes(st, h.Name, obs), line.Notes...)
 		if line.Cordon != nil {
 			line.Cordon.Ignored = cordonsIgnored
 		}
@@ -105,7 +107,7 @@ func (a *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *ap
 	case !current:
 		return &api.IngressReport{Why: "the host does not report to the leader"}
 	case r.Ingress == nil:
-		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
+		return &api.IngressReport{Why: "the host runs no ingress yet"}
 	}
 	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinWarnings([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
 }
@@ -136,6 +138,22 @@ func countCopiesOn(state *state.State, host string) (n int) {
 		}
 	}
 	return n
+}
+
+// releaseNotes returns a note if a host's agent is below the floor, or if the host keeps the mesh below it.
+func (a *hostsAPI) releaseNotes(st *state.State, host string, obs state.Observations) []api.Note {
+	if node := a.raft.Node(); node != nil {
+		if below := node.BelowFloor(st); below != nil {
+			i := slices.IndexFunc(below.Voters, func(v consensus.BlockingVoter) bool { return v.Host == host })
+			if i >= 0 && (below.Voters[i].Old || obs.Settled) { // a new leader first waits to hear from the voters
+				return []api.Note{{Kind: troubles.VoterBlocksMesh, Text: below.Voters[i].Reason()}}
+			}
+		}
+	}
+	if obs.Hosts[host].BelowFloor() {
+		return []api.Note{{Kind: troubles.HostTooOld, Text: "runs a release before " + state.MinRelease + ", so it keeps its copies and gets no new ones: upgrade it"}}
+	}
+	return nil
 }
 
 func (a *hostsAPI) describeHost(state *state.State, h state.Host, m gossip.Member, o state.HostObs, role string, now time.Time) api.Host {
@@ -183,9 +201,7 @@ func (a *hostsAPI) describeHost(state *state.State, h state.Host, m gossip.Membe
 	if m.Status == gossip.StatusFailed && line.Reporting {
 		note(troubles.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
 	}
-	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an agent of an earlier release sends its notes without a kind
-		line.Notes = append(line.Notes, mesh.WarningsFromTexts(troubles.HostFault, r.Notes...)...)
-	}
+	line.Notes = append(line.Notes, r.KindedNotes...)
 	return line
 }
 

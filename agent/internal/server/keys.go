@@ -34,9 +34,6 @@ func (a *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := keys.CheckHostsSupportRotation(keys.Status(st, a.pool.Members(), a.reports, time.Now())); err != nil {
-		return nil, err
-	}
 	key := make([]byte, state.GossipKeyBytes)
 	rand.Read(key) //nolint:errcheck // never fails
 	if _, err := commit(r, a.raft, state.Command{RotateGossip: &state.RotateGossipKey{Key: key}}); err != nil {
@@ -50,14 +47,10 @@ func (a *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 	return keys.Status(st, a.pool.Members(), a.reports, time.Now()), nil
 }
 
-// signHostCertificate signs the certificate of a joining host. The certificate is short-lived if the host's release can renew it.
+// signHostCertificate signs the certificate of a joining host.
 func (ma *meshAPI) signHostCertificate(state *state.State, req trust.JoinRequest, worker bool) ([]byte, error) {
-	life := trust.LongLife
-	if req.Renews {
-		life = keys.CertificateLifetime(state, ma.certLife)
-	}
 	if worker {
-		return mesh.AuthorityIn(state).SignWorker(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), life)
+		return mesh.AuthorityIn(state).SignWorker(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), ma.certLife)
 	}
-	return mesh.AuthorityIn(state).SignHost(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), life)
+	return mesh.AuthorityIn(state).SignHost(req.CSR, req.Host, ma.self.Identity.ExpiryCheckTime(), ma.certLife)
 }

@@ -19,10 +19,9 @@ import (
 
 // pastLogs reads the stored logs of several copies and merges them into one stream, ordered by timestamp.
 type pastLogs struct {
-	sources         []*logSource
-	tail            int // how many last lines of all copies together to send; 0 means all
-	follow          bool
-	needsTimestamps bool // the request filters by time or version; older agents cannot serve that
+	sources []*logSource
+	tail    int // how many last lines of all copies together to send; 0 means all
+	follow  bool
 }
 
 // logSource delivers the past output of one copy on one host. Few of its chunks are in memory at any time.
@@ -34,7 +33,7 @@ type logSource struct {
 
 func newPastLogs(q url.Values) *pastLogs {
 	tail, _ := strconv.Atoi(q.Get("tail")) // logOptions has already validated the parameter
-	return &pastLogs{tail: tail, follow: q.Get("follow") == "true", needsTimestamps: q.Has("since") || q.Has("version")}
+	return &pastLogs{tail: tail, follow: q.Get("follow") == "true"}
 }
 
 func (p *pastLogs) add(c topology.CopyStatus, read func(ctx context.Context, yield func(api.LogChunk) bool) error) {
@@ -138,7 +137,6 @@ func writeLastLogLines(chunks []api.LogChunk, lineCount int, out *lineWriter) bo
 // read forwards the chunks of one source, followed by its error, if any.
 func (p *pastLogs) read(ctx context.Context, src *logSource) {
 	defer close(src.chunks)
-	old := false
 	put := func(c api.LogChunk) bool {
 		select {
 		case src.chunks <- c:
@@ -148,14 +146,7 @@ func (p *pastLogs) read(ctx context.Context, src *logSource) {
 		}
 	}
 
-	err := src.read(ctx, func(c api.LogChunk) bool {
-		old = p.needsTimestamps && c.Error == "" && c.Time.IsZero()
-		return !old && put(c)
-	})
-
-	if old {
-		err = errors.New("its agent is of an earlier release, which keeps neither times nor versions of output: upgrade it, or leave out --since and --version")
-	}
+	err := src.read(ctx, put)
 	if err != nil && ctx.Err() == nil && !p.follow { // in follow mode, followCopy retries this host and reports the error
 		put(api.LogChunk{Copy: src.copy.ID, Host: src.copy.Host, Error: err.Error()})
 	}

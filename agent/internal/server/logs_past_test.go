@@ -16,13 +16,12 @@ import (
 )
 
 // The output of copies is merged by time, and tail applies to all copies together. A host that
-// is unreachable, or runs an earlier release, is named.
+// is unreachable is named.
 func TestPastLogsOfAllCopies(t *testing.T) {
 	at := time.Date(2026, 12, 22, 18, 0, 0, 0, time.UTC)
 	for query, want := range map[string]string{
-		"":                   "! old1 old2 a1 b2 a3 a4 b5 a6", // of the earlier release no time is known
+		"":                   "! old1 old2 a1 b2 a3 a4 b5 a6", // output without a time comes first
 		"tail=2":             "! b5 a6",
-		"since=1h":           "! ! a1 b2 a3 a4 b5 a6",
 		"follow=true&tail=3": "a4 b5 a6", // a follower learns of the other host once it follows
 	} {
 		q, err := url.ParseQuery(query)

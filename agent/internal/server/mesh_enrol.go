@@ -56,9 +56,9 @@ func (ma *meshAPI) enrol(r *http.Request, st *state.State, stored state.PutToken
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
 
-	cmd := state.Command{EnrolHost: &state.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if st.FeatureLevel() >= state.AccessLevel { // record which join token was used; older mesh levels cannot store that
-		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
+	cmd := state.Command{
+		EnrolHost: &state.EnrolHost{Name: req.Host, ID: req.HostID, Token: stored.ID, Worker: stored.ForWorkers()},
+		By:        trust.RoleToken + "/" + stored.ID,
 	}
 	if _, err := commit(r, ma.raft, cmd); err != nil {
 		return nil, err

@@ -53,7 +53,7 @@ func (v *leaderView) checkMounts(ctx context.Context, st, newState *state.State,
 // hasUnreportedMountPaths reports whether a live host has yet to report on one of the paths.
 func hasUnreportedMountPaths(obs state.Observations, paths []string) bool {
 	for _, h := range obs.Hosts {
-		if h.Paths == nil || !h.Alive || h.LevelsBehind > 0 {
+		if h.Paths == nil || !h.Alive || h.BelowFloor() {
 			continue
 		}
 		allowed := h.Paths.Allowed.WithDefaults()

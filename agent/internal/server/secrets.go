@@ -156,30 +156,13 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, st *state.State, name stri
 		return state.SecretValue{Version: old.Current}, nil
 	}
 
-	if node := s.raft.Node(); node != nil && current.Generated {
-		// The current value was generated, so no user has a copy with which to undo this change. Try to raise the mesh to
-		// the mesh level that retains replaced values.
-		_ = node.RequireFeatureLevel(r.Context(), state.Command{PutSecret: &state.PutSecret{Value: state.SecretValue{Until: 1}}})
-	}
-
-	sealer, err := s.sealer(r, st)
+	sealer, err := s.vault.Sealer(r.Context(), st)
 	if err != nil {
 		return state.SecretValue{}, err
 	}
 	value, err := sealer.Seal(name, old.Last+1, req.Value)
 	value.Generated, value.At = req.Generate, time.Now().Unix()
 	return value, err
-}
-
-// sealer returns the Sealer that encrypts new values. It first checks the mesh level, because voters of an
-// earlier release cannot store a key.
-func (s *secretsAPI) sealer(r *http.Request, st *state.State) (secrets.Sealer, error) {
-	if node := s.raft.Node(); node != nil {
-		if err := node.RequireFeatureLevel(r.Context(), state.Command{PutSecret: &state.PutSecret{}}); err != nil {
-			return secrets.Sealer{}, err
-		}
-	}
-	return s.vault.Sealer(r.Context(), st)
 }
 
 // randomValue returns 32 random letters and digits, which need no quoting in a URL or a shell. They
@@ -245,7 +228,7 @@ func (s *secretsAPI) restoreSecrets(r *http.Request, st *state.State, req wire.R
 	if err := s.vault.Fetch(r.Context(), state.SecretsOf(st).Keys()); err != nil && !secrets.IsLost(err) {
 		return req.Restore, nil, api.Errorf(api.CodeNoLeader, "restore: %v; nothing was changed; try again when all voters answer", err)
 	}
-	sealer, err := s.sealer(r, st)
+	sealer, err := s.vault.Sealer(r.Context(), st)
 	if err != nil {
 		return req.Restore, nil, err
 	}

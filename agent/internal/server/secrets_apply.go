@@ -36,7 +36,7 @@ func (s *secretsAPI) encryptChangedSecrets(
 	if err != nil || len(values) == 0 {
 		return nil, err
 	}
-	sealer := sync.OnceValues(func() (secrets.Sealer, error) { return s.sealer(r, state) })
+	sealer := sync.OnceValues(func() (secrets.Sealer, error) { return s.vault.Sealer(r.Context(), state) })
 	for name, v := range values { // order does not matter
 		if v.ID == "" {
 			continue

@@ -137,7 +137,7 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, connections
 			var found map[string]map[string]api.PortReach
 			why := "the copy has no service address yet"
 			if err := connections.ClientForMember(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
-				why = "host " + host + " does not answer, or is of an earlier release"
+				why = "host " + host + " does not answer"
 			}
 			for _, e := range endpoints {
 				e.Reach = map[string]api.PortReach{}

@@ -59,9 +59,7 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	return made, nil
 }
 
-// NewToken returns a new token and the Raft command that stores it. Older releases cannot store a token's expiry or limits.
-// So while the mesh is still at their level, a join token requested without limits is stored in the old format and
-// never expires. That keeps the mesh compatible with those releases.
+// NewToken returns a new token and the Raft command that stores it.
 func NewToken(st *state.State, req api.TokenRequest, now time.Time) (api.Token, state.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
@@ -81,13 +79,8 @@ func NewToken(st *state.State, req api.TokenRequest, now time.Time) (api.Token, 
 		return api.Token{}, state.PutToken{}, api.Errorf(api.CodeInvalid, "create token: %v", err)
 	}
 
-	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID}
-	put := state.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
-	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
-	if !plain || st.FeatureLevel() >= state.AccessLevel {
-		put.Terms, put.Ended, made.Expires = &terms, state.EndedTokens(st, now), timeFromUnixMilli(terms.Expires)
-	}
-	return made, put, nil
+	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID, Expires: timeFromUnixMilli(terms.Expires)}
+	return made, state.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash(), Terms: &terms, Ended: state.EndedTokens(st, now)}, nil
 }
 
 // tokenTermsOf returns the expiry, use limit and rights of a requested token, with defaults filled in.

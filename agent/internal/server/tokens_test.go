@@ -23,33 +23,6 @@ func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
 	}
 }
 
-func TestMeshOfAnOlderReleaseAcceptsOnlyUnrestrictedJoinTokens(t *testing.T) {
-	authority, err := trust.NewAuthority("id", "test")
-	if err != nil {
-		t.Fatal(err)
-	}
-	st, res := state.New().Apply(1, state.Command{
-		Found: &state.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")},
-	})
-	if res.Err != nil {
-		t.Fatal(res.Err)
-	}
-	for _, c := range []struct {
-		req  api.TokenRequest
-		fits bool
-	}{
-		{api.TokenRequest{}, true}, {api.TokenRequest{Role: "agent", TTL: "never"}, true},
-		{api.TokenRequest{TTL: "1h"}, false}, {api.TokenRequest{Uses: 1}, false}, {api.TokenRequest{Host: "h2"}, false},
-		{api.TokenRequest{Role: "operator", Can: "read", TTL: "never"}, false},
-	} {
-		made, put, err := NewToken(st, c.req, time.Now())
-		above := state.ThisRelease().CheckCommand(state.Command{PutToken: &put}, 0)
-		if err != nil || c.fits != (above == nil) || c.fits && made.Expires != nil {
-			t.Errorf("%+v: %v; expires %v; level: %v", c.req, err, made.Expires, above)
-		}
-	}
-}
-
 func FuzzTermsOf(f *testing.F) {
 	f.Add("operator", "7d", "ann", "read", "web", 1)
 	f.Add("agent", "never", "", "", "", 0)

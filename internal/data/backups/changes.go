@@ -38,10 +38,8 @@ type meshChangeTracker struct {
 // has changed. Hashing the state is expensive, so the comparison with the last backup waits until the time has come. A
 // backup announced for the future may therefore turn out to be unnecessary.
 func (c *meshChangeTracker) nextBackupDueAt(st *state.State, t state.BackupTarget, now time.Time) time.Time {
-	// Ignore changes while the backup is failing or has never succeeded, because the retry schedule applies instead. Also
-	// ignore them if the mesh level is too low to store the hash of the backed-up state, since there is nothing to
-	// compare with.
-	if t.Mesh.Done == 0 || t.Mesh.Why != "" || st.FeatureLevel() < state.LineageLevel || st.Revision() == c.comparedRevision {
+	// Ignore changes while the backup is failing or has never succeeded, because the retry schedule applies instead.
+	if t.Mesh.Done == 0 || t.Mesh.Why != "" || st.Revision() == c.comparedRevision {
 		return time.Time{}
 	}
 
@@ -143,9 +141,6 @@ func (w *targetWorker) runMeshStateBackup(ctx context.Context, t state.BackupTar
 	began, st := time.Now(), w.node.State()
 	extra := t.Mesh.Done != 0 && nextScheduled(t.Spec.Mesh.Schedule, fromUnix(t.Mesh.Done)).After(began)
 	err := w.manager.backUpMesh(ctx, repo, extra)
-	w.changes = meshChangeTracker{lastBackupDuration: time.Since(began)}
-	if st.FeatureLevel() >= state.LineageLevel {
-		w.changes.savedDigest = stateDigest(st)
-	}
+	w.changes = meshChangeTracker{lastBackupDuration: time.Since(began), savedDigest: stateDigest(st)}
 	return err
 }

@@ -164,7 +164,7 @@ func (w *targetWorker) run(ctx context.Context) {
 		now := time.Now()
 		next := w.nextDueMaintenanceChore(state, t, now)
 		kind, requested := w.beginMaintenanceChore(next, now)
-		if kind == "" && needsRepositoryID(state, t) {
+		if kind == "" && needsRepositoryID(t) {
 			if err := w.runMaintenanceChore(ctx, t, kind, requested); err != nil {
 				w.recordMaintenanceResult(ctx, topology.ChoreCheck, err)
 			}

@@ -14,9 +14,9 @@ func expectedRepositoryIdentity(target, id string) *restic.ExpectedRepository {
 }
 
 // needsRepositoryID reports whether the id of a target's repository should be recorded now. Earlier releases did not record
-// it. It is filled in once the repository is healthy and the mesh level supports it.
-func needsRepositoryID(st *state.State, t state.BackupTarget) bool {
-	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && st.FeatureLevel() >= state.LineageLevel
+// it. It is filled in once the repository is healthy.
+func needsRepositoryID(t state.BackupTarget) bool {
+	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == ""
 }
 
 // ensureRepositoryID records the id of a target's restic repository, so that a lost or swapped repository is noticed later.
@@ -35,7 +35,7 @@ func (w *targetWorker) ensureRepositoryID(ctx context.Context, t state.BackupTar
 
 	id, err := repo.Identify(ctx)
 	repo.Known = expectedRepositoryIdentity(w.target, id)
-	if err != nil || id == t.RepositoryID || w.node.State().FeatureLevel() < state.LineageLevel {
+	if err != nil || id == t.RepositoryID {
 		return repo, err
 	}
 

@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -67,18 +66,6 @@ func TestRetentionKeepsTheLastVerifiedBackup(t *testing.T) {
 
 	beginProof(w)(state.ProofResult{Snapshot: "2"})
 	expect("after the next pass", "[0 1 3]", "[]")
-}
-
-func TestVerifyCommandOnFilesRequiresMeshLevel10(t *testing.T) {
-	st := statetest.NewWorld(t).State
-	for _, filesOnly := range []bool{false, true} {
-		db := provedApp(intent.Verify{Command: []string{"true"}, FilesOnly: filesOnly})
-		put := st.FillInComputedFields(state.Command{PutIntents: &state.PutIntents{Intents: intent.Intents{Apps: []intent.App{db}}}})
-		err := state.ThisRelease().CheckCommand(put, state.RepairLevel)
-		if errors.As(err, new(*state.FeatureTooNewError)) != filesOnly {
-			t.Errorf("files_only = %t at level 9: %v", filesOnly, err)
-		}
-	}
 }
 
 func TestRetentionKeepsTheDumpTakenBeforeARestore(t *testing.T) {

@@ -20,8 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 )
 
-// headerGroupRound is the HTTP header that ties together the requests for mirrors that are updated as a group. A home of
-// an earlier release ignores it.
+// headerGroupRound is the HTTP header that ties together the requests for mirrors that are updated as a group.
 const headerGroupRound = "Ganglion-Joint-Round"
 
 // groupRoundHeader is the parsed value of the HTTP header that ties together the requests for mirrors that are updated as a

@@ -65,8 +65,6 @@ func (m *Mirror) AuditChecksums(ctx context.Context, cfg UpdateConfig, from Audi
 	return *ops[len(ops)-1].Hello.Audit, nil
 }
 
-var errNoAudit = errors.New("the home is of an earlier release, which knows no audit")
-
 // fetchExpectedEntries fetches from the home the entries and checksums that one part of the mirror should have. The
 // first and the last op are of kind opHello: the first carries the checksum key, and the last carries the next cursor.
 func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, state *savedState, from AuditCursor) (ops []op, err error) {
@@ -88,9 +86,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, sta
 		switch {
 		case o.Kind == opFail:
 			return o.Fail.err()
-		case o.Kind != opHello && len(ops) == 0: // a home of an older release has begun a round instead
-			return errNoAudit
-		case len(ops) == maxAuditOps:
+		case o.Kind != opHello && len(ops) == 0, len(ops) == maxAuditOps:
 			return errMalformed
 		}
 		ops = append(ops, o)

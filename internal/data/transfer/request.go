@@ -62,11 +62,8 @@ func postQueries[T any](ctx context.Context, cfg *Config, endpoint string, queri
 
 	defer stream.close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
-	switch resp.StatusCode {
-	case http.StatusGone:
+	if resp.StatusCode == http.StatusGone {
 		return nil, ErrNoSource
-	case http.StatusNotFound:
-		return nil, errors.New("its agent does not know how to hand over data; upgrade it")
 	}
 	return nil, fmt.Errorf("the other host answers %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }

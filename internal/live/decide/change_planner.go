@@ -62,7 +62,7 @@ type changePlanner struct {
 }
 
 func newChangePlanner(input ChangeRequest, limiter *ChangeLimiter, approved bool, now time.Time) *changePlanner {
-	input.Intents = state.SecretsOf(input.State).PinCurrentVersions(input.State.DisambiguateCronDays(input.Intents))
+	input.Intents = state.SecretsOf(input.State).PinCurrentVersions(state.DisambiguateCronDays(input.Intents))
 	return &changePlanner{ChangeRequest: input, limiter: limiter, approved: approved, now: now, wantedCounts: map[string]copyCountHistory{}}
 }
 

@@ -27,7 +27,7 @@ func lastReportedLabels(h *state.Host, o state.HostObs) map[string]string {
 // ChangedLabels builds the command that saves changed host labels in the Raft state. It returns false if no label has
 // changed, or if none of the given queries from users' programs asks for a label.
 func ChangedLabels(st *state.State, obs state.Observations, queries []intent.Read) (c state.RecordLabels, ok bool) {
-	if st.FeatureLevel() < state.LineageLevel || !slices.ContainsFunc(queries, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
+	if !slices.ContainsFunc(queries, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
 		return c, false
 	}
 	for h := range st.EachHost() {

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
@@ -64,8 +63,6 @@ func (h *sourceHistory) record(answer peerapi.Samples, err error, now time.Time,
 	var list []intent.Sample
 	h.failure = ""
 	switch topic := h.read.Topic; {
-	case api.CodeOf(err) == api.CodeNotFound:
-		h.failure = fmt.Sprintf("host %s runs an earlier release; upgrade it", h.host)
 	case err != nil, cmp.Or(answer.Host, h.host) != h.host: // another host may have taken over the address
 		h.failure = fmt.Sprintf("host %s does not answer", h.host)
 	case topic == intent.TopicRequests && answer.TrafficFailed != "":

@@ -35,8 +35,7 @@ func (c *meshClock) followLeader(t time.Time) {
 }
 
 // followMajorityTime sets the mesh's clock to the time that most hosts' system clocks show. A jump larger than clockTolerance
-// is applied only once it has persisted for clockChangeDelay. Normally only the leader calls it. Other hosts do too if the
-// leader's release is too old to send the mesh's time.
+// is applied only once it has persisted for clockChangeDelay. The other hosts follow the leader's result.
 func (c *meshClock) followMajorityTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -176,20 +176,10 @@ func (i *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
 	if node == nil {
 		return nil, "the Raft server of host " + i.mesh.Self.Name + " has ended"
 	}
-	cert, err := mesh.AuthorityOf(node).Renew(old, i.mesh.Self.Identity.ExpiryCheckTime(), CertificateLifetime(node.BootstrapState(), i.certLifetime))
+	cert, err := mesh.AuthorityOf(node).Renew(old, i.mesh.Self.Identity.ExpiryCheckTime(), i.certLifetime)
 	if err != nil {
 		i.log.Warn("renew certificate", "host", old.Subject.CommonName, "error", err)
 		return nil, "host " + i.mesh.Self.Name + " cannot sign; see its log"
 	}
 	return cert, ""
-}
-
-// CertificateLifetime returns the lifetime to give a host certificate, normally the configured one. While the mesh level is
-// below state.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
-// cannot renew certificates.
-func CertificateLifetime(st *state.State, configured time.Duration) time.Duration {
-	if st.FeatureLevel() < state.AccessLevel {
-		return trust.LongLife
-	}
-	return configured
 }

@@ -42,31 +42,24 @@ func installing(t *testing.T) *state.State {
 
 func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
 	has, lacks := &peerapi.KeysReport{GossipStep: 1}, &peerapi.KeysReport{}
-	c := func(status gossip.Status, level string) []gossip.Member {
-		return []gossip.Member{{Name: "c", Status: status, Tags: map[string]string{mesh.TagLevel: level}}}
+	c := func(status gossip.Status) []gossip.Member {
+		return []gossip.Member{{Name: "c", Status: status}}
 	}
 	for _, x := range []struct {
 		name    string
 		members []gossip.Member
 		reports reports
 		waiting string
-		refused bool
 	}{
-		{"all have it", nil, reports{"a": has, "b": has, "c": has}, "", false},
-		{"one is away", c(gossip.StatusFailed, "5"), reports{"a": has, "b": has}, "", false},
-		{"one reports and lacks it", c(gossip.StatusFailed, "5"), reports{"a": has, "b": has, "c": lacks}, "no confirmation from c", false},
-		{"one gossips and has not reported", c(gossip.StatusAlive, "5"), reports{"a": has, "b": has}, "no confirmation from c", false},
-		{"most are away", nil, reports{"a": has}, "only 1 of 3 hosts", false},
-		{"an earlier release gossips", c(gossip.StatusAlive, "4"), reports{"a": has, "b": has}, "no confirmation from c (upgrade", true},
-		{"an earlier release reports", nil, reports{"a": has, "b": has, "c": nil}, "no confirmation from c (upgrade", true},
-		{"an earlier release is away", c(gossip.StatusFailed, ""), reports{"a": has, "b": has}, "", false},
+		{"all have it", nil, reports{"a": has, "b": has, "c": has}, ""},
+		{"one is away", c(gossip.StatusFailed), reports{"a": has, "b": has}, ""},
+		{"one reports and lacks it", c(gossip.StatusFailed), reports{"a": has, "b": has, "c": lacks}, "no confirmation from c"},
+		{"one gossips and has not reported", c(gossip.StatusAlive), reports{"a": has, "b": has}, "no confirmation from c"},
+		{"most are away", nil, reports{"a": has}, "only 1 of 3 hosts"},
 	} {
 		st := Status(installing(t), x.members, x.reports, time.Now())
 		if !strings.HasPrefix(st.Waiting, x.waiting) || (st.Waiting == "") != (x.waiting == "") {
 			t.Errorf("%s: waits for %q, want %q", x.name, st.Waiting, x.waiting)
-		}
-		if err := CheckHostsSupportRotation(st); x.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "runs on c;") {
-			t.Errorf("%s: %v; refused: want %t", x.name, err, x.refused)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package keys
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -30,12 +29,10 @@ func Status(meshState *state.State, members []gossip.Member, reports HostReports
 		r, reported := last.LastKnown()
 		_, current := last.Current()
 		reported = reported && r.HostID == h.ID
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
 		one := api.HostKeys{
-			Host:           h.Name,
-			Away:           m.Status != gossip.StatusAlive && (!reported || !current),
-			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < state.AccessLevel,
-			Current:        rotation.Step == 0,
+			Host:    h.Name,
+			Away:    m.Status != gossip.StatusAlive && (!reported || !current),
+			Current: rotation.Step == 0,
 		}
 		if reported && r.Keys != nil {
 			one.Current, one.CertificateEnds = r.Keys.GossipStep == rotation.Step, time.Unix(r.Keys.CertificateEnds, 0).UTC()
@@ -56,10 +53,7 @@ func rotationWaitReason(st api.KeyStatus) string {
 		switch {
 		case h.Current:
 			current++
-		case h.Away:
-		case h.EarlierRelease && st.Phase != topology.GossipSteady:
-			lacking = append(lacking, h.Host+" (upgrade or remove it)")
-		case !h.EarlierRelease:
+		case !h.Away:
 			lacking = append(lacking, h.Host)
 		}
 	}
@@ -80,22 +74,6 @@ func listHosts(hosts []string) string {
 		return strings.Join(hosts, ", ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(hosts[:most], ", "), len(hosts)-most)
-}
-
-// CheckHostsSupportRotation returns an error if a running host's release is too old to change its gossip key. A rotation would cut that
-// host off.
-func CheckHostsSupportRotation(st api.KeyStatus) error {
-	var old []string
-	for _, h := range st.Hosts {
-		if h.EarlierRelease && !h.Away {
-			old = append(old, h.Host)
-		}
-	}
-	if len(old) == 0 {
-		return nil
-	}
-	return api.Errorf(api.CodeRejected,
-		"rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
 }
 
 // AdvanceKeyRotation ends the present phase of a rotation if it is complete. The leader calls it after each

@@ -111,7 +111,6 @@ func FuzzParse(f *testing.F) {
 		if valid && err != nil && sched != (cron.Schedule{}) {
 			t.Fatalf("%q: %v, and a schedule", s, err)
 		}
-		cron.UsesExtendedSyntax(s)
 		if _, err := cron.Parse(cron.WithDebianDayMatching(s)); valid && s != "" && err != nil && !strings.Contains(err.Error(), "never comes") {
 			t.Fatalf("%q is valid: %v", s, err)
 		}

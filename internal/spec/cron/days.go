@@ -30,19 +30,6 @@ func isEveryDay(field string) bool {
 	return slices.ContainsFunc(strings.Split(field, ","), func(part string) bool { return part == "*" || part == "*/1" || part == "?" })
 }
 
-// UsesExtendedSyntax reports whether the schedule schedule uses syntax that releases before mesh level 4 cannot parse.
-func UsesExtendedSyntax(schedule string) bool {
-	fields := strings.Fields(schedule)
-	if len(fields) == 0 {
-		return false
-	}
-	_, rest := splitZone(schedule)
-	week := fields[len(fields)-1]
-	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(schedule, fields[0]+" ") ||
-		strings.HasPrefix(rest, "@every ") && !strings.Contains(schedule, "@every ")
-	return tabbed || strings.HasPrefix(week, bothDaysMark) || slices.ContainsFunc(strings.Split(week, ","), wrapsToSunday)
-}
-
 // wrapsToSunday reports whether a range of days of the week ends on the next Sunday, as SAT-SUN does.
 func wrapsToSunday(part string) bool {
 	span, _, _ := strings.Cut(part, "/")

@@ -2,7 +2,6 @@ package expr
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"cel.dev/cel-go/cel"
@@ -28,15 +27,6 @@ func labelIndexesToVariables(parsed *cel.Ast) {
 			e.SetKindCase(ast.NewExprFactory().NewIdent(e.ID(), indexedLabelPrefix+name))
 		}
 	}))
-}
-
-// UsesLabelIndexSyntax reports whether src is a valid placement expression that uses the syntax labels['NAME'].
-func UsesLabelIndexSyntax(src string) bool {
-	if !strings.Contains(src, "labels") {
-		return false // skip the cost of compiling
-	}
-	p, err := CompilePlacement(src)
-	return err == nil && slices.ContainsFunc(p.labels, func(l string) bool { return strings.HasPrefix(l, indexedLabelPrefix) })
 }
 
 // withLabelHint adds the advice to write labels['NAME'] to errors that come from a label whose name is not an identifier.

@@ -21,7 +21,7 @@ func TestPlacementCanReadLabelsOfAnyName(t *testing.T) {
 			t.Errorf("%s: %v", src, err)
 			continue
 		}
-		if got, err := p.Matches(host); err != nil || got != want || !UsesLabelIndexSyntax(src) {
+		if got, err := p.Matches(host); err != nil || got != want {
 			t.Errorf("%s: %v, %v", src, got, err)
 		}
 	}

@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"slices"
 	"strings"
 
 	"cel.dev/cel-go/cel"
@@ -15,17 +14,6 @@ import (
 // sizeOrText matches a size such as 2GiB or 1.5 GB as its first group. It also matches strings and
 // names, so that no size is found within them.
 var sizeOrText = lazyregexp.New(`(?i)"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[a-z_]\w*|((?:\b\d+(?:\.\d+)?|\.\d+) ?[kmgt]i?b)\b`)
-
-// HasSize reports whether a condition contains a size literal such as 2GiB.
-func HasSize(src string) bool {
-	return slices.ContainsFunc(sizeOrText().FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
-}
-
-// UsesVariablePrefix reports whether a condition uses a variable with the given prefix. The prefix is the part of the name before
-// the first dot, such as "requests".
-func UsesVariablePrefix(src, prefix string) bool {
-	return slices.Contains(sizeOrText().FindAllString(src, -1), prefix)
-}
 
 // parseWithSizeLiterals parses a condition that may contain size literals such as 2GiB, which CEL lacks. For parsing, each
 // size is masked by an identifier of the same length, which keeps the columns of errors correct.

@@ -59,8 +59,7 @@ type Copy struct {
 	// App.Routed is.
 	Version string `json:"version,omitempty"`
 	// Withdrawn marks a healthy copy that has been taken out of load balancing because it is about to stop. It gets new
-	// connections only as a last resort. Ready is set to false as well, for the sake of older agents that do not know this
-	// field.
+	// connections only as a last resort. Ready is set to false as well.
 	Withdrawn bool            `json:"withdrawn,omitempty"`
 	Credit    StopDelayCredit `json:"credit,omitzero"`
 	Listening

@@ -49,7 +49,7 @@ type Report struct {
 
 	// Data.
 	state.DataFacts
-	Volumes   bool               `json:"volumes,omitempty"`   // the agent supports volumes, unlike those of the first release
+	Volumes   bool               `json:"volumes,omitempty"`   // always set: a leader of 0.6 takes a host without it for an old one
 	Transfers []TransferReport   `json:"transfers,omitempty"` // progress of the data transfers to this host
 	Mirrors   []state.MirrorObs  `json:"mirrors,omitempty"`   // state of the mirrors that the host stores
 	Backups   []state.HomeBackup `json:"backups,omitempty"`

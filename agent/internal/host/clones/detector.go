@@ -14,14 +14,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -172,26 +169,8 @@ func FindIdentityOwner(ctx context.Context, links *mesh.HostConnections, agentRu
 		if err == nil && a.ID == conflict.HostID && a.Life != agentRunID {
 			return a.Addr
 		}
-		if api.CodeOf(err) == api.CodeNotFound && !isThisMachine(addr, conflict.Addr) && links.HostIDAt(ctx, addr) == conflict.HostID {
-			return addr // the agent at addr is too old to serve /v1/duplicate
-		}
 	}
 	return ""
-}
-
-// isThisMachine reports whether addr is the mesh port of this machine, whose advertised address is self. If in doubt,
-// it reports true.
-func isThisMachine(addr, self string) bool {
-	target, err := netip.ParseAddrPort(addr)
-	me, selfErr := netip.ParseAddrPort(self)
-	localAddrs, listErr := net.InterfaceAddrs()
-	if err != nil || selfErr != nil || listErr != nil {
-		return true // nothing proves that addr belongs to another machine
-	}
-	return target.Port() == me.Port() && slices.ContainsFunc(localAddrs, func(a net.Addr) bool {
-		n, ok := a.(*net.IPNet)
-		return ok && n.IP.Equal(target.Addr().AsSlice())
-	})
 }
 
 // NoteDuplicate shows a warning on this host that a clone of it exists at cloneAddr. The warning expires unless the call is

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/enrolment"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -17,7 +18,7 @@ import (
 // The original may run the first release, which lacks the route. Its key is enough to identify
 // it.
 func TestClonedHostDetectsItsOriginalThatRunsTheFirstRelease(t *testing.T) {
-	id, _, err := enrolment.NewMesh("m", "h1", trust.HostLife)
+	id, _, err := enrolment.NewMesh("m", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

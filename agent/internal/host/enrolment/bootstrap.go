@@ -13,8 +13,8 @@ import (
 )
 
 // NewMesh creates the CA and gossip key of a new mesh, and the identity of its first host. It also returns the
-// commands that the first Raft server must commit.
-func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []state.Command, error) {
+// commands that the first Raft server must commit. The mesh begins at the given level, which is that of the first host.
+func NewMesh(name, host string, level uint, certLifetime time.Duration) (*trust.Identity, []state.Command, error) {
 	meshID := mesh.NewID()
 	authority, err := trust.NewAuthority(meshID, name)
 	if err != nil {
@@ -46,7 +46,7 @@ func NewMesh(name, host string, certLifetime time.Duration) (*trust.Identity, []
 
 	return id, []state.Command{
 		{Found: &state.InitializeMesh{MeshID: meshID, Name: name, CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: gossipKey}},
-		{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}}, // a new mesh has no voter of an earlier release
+		{SetLevel: &state.RaiseFeatureLevel{Level: level}},
 		{EnrolHost: &state.EnrolHost{Name: host, ID: hostID}},
 	}, nil
 }

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // TestCorruptBootstrapDataIsRejected: a key that a damaged file has changed must not be committed.
 func TestCorruptBootstrapDataIsRejected(t *testing.T) {
-	id, cmds, err := NewMesh("main", "h1", trust.HostLife)
+	id, cmds, err := NewMesh("main", "h1", state.Level, trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +22,7 @@ func TestCorruptBootstrapDataIsRejected(t *testing.T) {
 		"gossip key":    func([]byte) { cmds[0].Found.GossipKey[3] ^= 1 },
 		"authority key": func(key []byte) { key[len("-----BEGIN PRIVATE KEY-----\n")+60] ^= 1 },
 	} {
-		if id, cmds, err = NewMesh("main", "h1", trust.HostLife); err != nil {
+		if id, cmds, err = NewMesh("main", "h1", state.Level, trust.HostLife); err != nil {
 			t.Fatal(err)
 		}
 		cmds[0].Found.GossipKey = append([]byte{}, cmds[0].Found.GossipKey...)

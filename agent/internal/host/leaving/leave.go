@@ -106,11 +106,7 @@ func (m *Manager) isLastHost(ctx context.Context) (bool, error) {
 func (m *Manager) drainAndRetire(ctx context.Context) error {
 	me := m.cfg.Mesh.Links.Client(m.cfg.Mesh.Self.Addr())
 	base := "/v1/hosts/" + m.cfg.Mesh.Self.Name
-	err := me.Post(ctx, base+"/drain", nil, api.DrainRequest{Stop: true}, nil) // copies that cannot move are stopped
-	if api.CodeOf(err) == api.CodeRejected {
-		err = me.Post(ctx, base+"/drain", nil, nil, nil) // retry without Stop, which a voter of an earlier release does not support
-	}
-	if err != nil {
+	if err := me.Post(ctx, base+"/drain", nil, api.DrainRequest{Stop: true}, nil); err != nil { // copies that cannot move are stopped
 		return err
 	}
 

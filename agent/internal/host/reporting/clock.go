@@ -8,7 +8,7 @@ import (
 )
 
 // checkClock shows a warning on this host if its clock is too far from the mesh's time, given in Unix milliseconds. Zero
-// causes no warning: it means that the leader's release is too old to send the time.
+// causes no warning: it means that the leader has sent no time.
 func (r *Reporter) checkClock(meshMS int64) {
 	behind := time.Duration(0)
 	if meshMS != 0 {

@@ -86,14 +86,11 @@ func hostKeyStateText(h api.HostKeys) string {
 	switch {
 	case h.Current:
 		words = "current"
-	case h.EarlierRelease, h.CertificateEnds.IsZero():
+	case h.CertificateEnds.IsZero():
 		words = "unknown"
 	}
 	if h.Away {
 		words += ", away"
-	}
-	if h.EarlierRelease {
-		words += ", earlier release"
 	}
 	return words
 }
@@ -165,24 +162,17 @@ func awaitRotation(ctx context.Context, c *cli, last api.KeyStatus, advice strin
 
 // rotationSummary describes a completed rotation of the gossip key, and names the hosts that still lack the key.
 func rotationSummary(st api.KeyStatus) string {
-	var away, old []string
+	var away []string
 	for _, h := range st.Hosts {
-		switch {
-		case h.Current:
-		case h.EarlierRelease:
-			old = append(old, h.Host)
-		default:
+		if !h.Current {
 			away = append(away, h.Host)
 		}
 	}
 
 	text := fmt.Sprintf("gossip key %d is in use on %d of %d hosts, and key %d is refused\n",
-		st.Generation, len(st.Hosts)-len(away)-len(old), len(st.Hosts), st.Generation-1)
+		st.Generation, len(st.Hosts)-len(away), len(st.Hosts), st.Generation-1)
 	if len(away) > 0 {
 		text += "these hosts fetch it when they are back: " + strings.Join(away, ", ") + "\n"
-	}
-	if len(old) > 0 {
-		text += "these hosts run an earlier release, and fetch it after their upgrade: " + strings.Join(old, ", ") + "\n"
 	}
 	return text
 }
