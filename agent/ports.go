@@ -53,7 +53,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.self.Port, m.connections = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
 	m.connections.Slowdown = m.load.SlowdownFactor
 
-	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(int(m.cfg.seams().Release().Level))}
+	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1"}
+	tags[mesh.TagLevel] = strconv.Itoa(int(m.cfg.seams().Release().Level))
 	tags[mesh.TagArch] = m.cfg.seams().Architecture()
 	if m.cfg.Version != "" {
 		// truncated, because all gossip tags together must fit in 512 bytes

@@ -15,8 +15,8 @@ import (
 // The methods that add an operation return its Change. Check and Commit fill in its Response, and it can be waited for
 // after Commit.
 //
-// Moves, and all operations in a mesh below state.BatchLevel, enter the log in turn. If one fails after the check, the
-// error lists the operations that are left.
+// Moves enter the log in turn. If one fails after the check, the error
+// lists the operations that are left.
 type Batch struct {
 	client  *Client
 	project string

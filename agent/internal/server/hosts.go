@@ -151,7 +151,8 @@ func (a *hostsAPI) releaseNotes(st *state.State, host string, obs state.Observat
 		}
 	}
 	if obs.Hosts[host].BelowFloor() {
-		return []api.Note{{Kind: troubles.HostTooOld, Text: "runs a release before " + state.MinRelease + ", so it keeps its copies and gets no new ones: upgrade it"}}
+		text := "runs a release before " + state.MinRelease + ", so it keeps its copies and gets no new ones: upgrade it"
+		return []api.Note{{Kind: troubles.HostTooOld, Text: text}}
 	}
 	return nil
 }

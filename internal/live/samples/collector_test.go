@@ -163,7 +163,7 @@ func TestMetricCountsAsMissingIfACopyCannotBeSampled(t *testing.T) {
 		r.errs["h2"] = errHang
 		r.want("host h2 does not answer", 0, jobs)
 		r.errs["h2"] = api.Errorf(api.CodeNotFound, "agent answered 404")
-		r.want("host h2 runs an earlier release; upgrade it", 2*time.Second, jobs)
+		r.want("host h2 does not answer", 2*time.Second, jobs)
 		r.errs["h2"] = nil
 		r.want("queue/1 on h2 is not ready", 2*time.Second, jobs)
 		r.answers["h2"] = peerapi.Samples{Host: "h3", Copies: map[string]peerapi.CopySamples{"queue/1": jobsAt(1)}}
