@@ -269,9 +269,9 @@ releases: deps
 	$(HEAVY) -count=1 -p=1 -v -timeout 0 $(TESTFLAGS) -run '^Test($(subst $() ,|,$(RELEASE_TESTS)))$$' \
 	  ./integration ./integration/https ./integration/pairs ./integration/subscribers
 RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix ReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease \
-  HostSettingsReachAllHostsOfAMixedReleaseMesh ReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy \
-  BackupsWrittenByEarlierReleasesCanBeRestored ComposeMountsOfRelease03SurviveAnUpgradeWithoutARestart \
-  ImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade UpgradeKeepsWhatTheLastReleaseWrote \
+  HostSettingsReachAllHostsOfAMixedReleaseMesh \
+  BackupsWrittenByEarlierReleasesCanBeRestored \
+  UpgradeKeepsWhatTheLastReleaseWrote \
   MirroredDataSurvivesAPowerLossDuringARollingUpgrade StreamIsTurnedOnDuringAnUpgrade
 
 # Limits under cgroup version 2, WireGuard and an arm64 host, on Debian kernels in an emulator.

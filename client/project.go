@@ -13,15 +13,6 @@ import (
 // ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
 type ProjectOptions = load.ProjectOptions
 
-// The values of ProjectOptions.Form. Older ganglion releases translated Compose files into apps differently. These values
-// say how to treat existing apps that may stem from such a translation. By default a project updates only the apps of
-// its own set, and LoadWith fails if an app without a set may be one of its services.
-const (
-	FormEarlier = load.FormEarlier // the existing apps are this project's; keep the legacy Compose translation
-	FormNew     = load.FormNew     // the existing apps with the same names do not belong to the project
-	FormConvert = load.FormConvert // the existing apps are this project's; migrate to the new Compose translation
-)
-
 // Sets lists each app with its Compose service name and its set, which is the group of apps that it was applied with.
 func (c *Client) Sets(ctx context.Context) (api.Sets, error) {
 	return get[api.Sets](ctx, c, "/v1/sets", nil)
@@ -48,8 +39,8 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 		return nil, err
 	}
 
-	mesh := &load.DeployedState{Earlier: sets.Level < state.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
-	mesh.Dev, mesh.BelowLineage, mesh.BelowWriter = sets.Dev, sets.Level < state.LineageLevel, sets.Level < state.WriterLevel
+	mesh := &load.DeployedState{NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
+	mesh.Dev, mesh.BelowWriter = sets.Dev, sets.Level < state.WriterLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
 		setOf[a.App] = a.Set
@@ -72,8 +63,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a
 // Compose project into apps.
 func meshFromState(st *state.State) *load.DeployedState {
-	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowLineage: st.FeatureLevel() < state.LineageLevel}
-	mesh.BelowWriter = st.FeatureLevel() < state.WriterLevel
+	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowWriter: st.FeatureLevel() < state.WriterLevel}
 	for _, a := range st.Apps() {
 		mesh.AddApp(a.Set, a.Spec)
 	}

@@ -99,39 +99,3 @@ services:
 		t.Errorf("cp: %q", out)
 	}
 }
-
-// A project of release 0.3 restarts nothing, before and after the upgrade, and then keeps its uploads.
-func TestComposeMountsOfRelease03SurviveAnUpgradeWithoutARestart(t *testing.T) {
-	t.Parallel()
-	r := rig.New(t, 1)
-	p := mountsProject{t, r.Hosts[0]}
-	present := p.Binary
-	p.Binary = rig.Released(t, rig.Level7Release)
-	r.Start()
-	p.sh(`ganglion image push site <"$1"; mkdir -p site/uploads movies; echo 1 | tee site/theme site/uploads/1.jpg settings.json app.conf; chown -R 1000 .`)
-	p.File("shop/compose.yaml", `{volumes: {bare: }, services: {web: {`+dropsRoot+`, deploy: {update_config: {monitor: 100ms}},
-  volumes: [./site:/site, ./movies:/movies, ./settings.json:/settings.json, ./app.conf:/etc/app.conf, "bare:/bare:nocopy"]}}}`)
-	p.sh("ganglion apply compose.yaml --copy-data")
-	before, _ := awaitReady(t, p.Host, "shop-web", 1)
-	applies := func() string {
-		out := p.sh("ganglion apply compose.yaml")
-		if now, _ := awaitReady(t, p.Host, "shop-web", 1); now.Copies[0].Pid != before.Copies[0].Pid || now.Version != before.Version {
-			t.Fatalf("the copy was restarted:\n%s", out)
-		}
-		return out
-	}
-	p.Binary = present
-	applies()
-	p.StopAgent()
-	p.StartAgent()
-	awaitReady(t, p.Host, "shop-web", 1)
-	rig.Await(t, func() error { // until the leader knows its own level
-		if out := p.sh("ganglion plan compose.yaml || true"); !strings.Contains(out, "volumes.site.keep") {
-			return fmt.Errorf("plan:\n%s", out)
-		}
-		return nil
-	})
-	applies()
-	p.sh("rm -r site/uploads; echo 2 >site/theme; ganglion apply compose.yaml")
-	p.says("shop-web", "cat /site/theme /site/uploads/1.jpg", "2 1")
-}

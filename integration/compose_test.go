@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts applies a Compose file of eight services to three hosts. The services
-// have the form of earlier releases, and reach each other by the addresses that replace their names.
+// TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts applies a Compose file of eight services to three hosts. No host can
+// give a copy its own network, so the services reach each other by the addresses that replace their names.
 func TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
@@ -29,7 +29,7 @@ func TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts(t *testing.T) {
 	for _, name := range []string{"postgres", "nginx", "redis", "s6"} {
 		registry.Push(t, images.Archive(t, name), name+":1")
 	}
-	r.Start()
+	r.Start("--services", "forward")
 	dir := filepath.Join(first.Dir, "shop")
 	if err := os.CopyFS(dir, os.DirFS("testdata/shop")); err != nil {
 		t.Fatal(err)
@@ -38,22 +38,22 @@ func TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := commandOn(context.Background(), first, "sh", "-c",
-				"ganglion status; for app in migrate worker proxy; do ganglion logs --tail 10 $app; done").CombinedOutput()
+				"ganglion status; for app in migrate worker proxy; do ganglion logs --tail 10 shop-$app; done").CombinedOutput()
 			t.Logf("%s", out)
 		}
 	})
-	const script = `cd "$0"; ganglion image push shop-web <"$1"; DOCKER_CONFIG=$2 ganglion apply --earlier --timeout 5m compose.yaml`
+	const script = `cd "$0"; ganglion image push shop-web <"$1"; DOCKER_CONFIG=$2 ganglion apply --accept host-network,ports.host_ip --timeout 5m compose.yaml`
 	if out, err := commandOn(t.Context(), first, "sh", "-ec", script, dir, images.Archive(t, "static"), registry.DockerConfig).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	if st, err := status(first, "migrate"); err != nil || st.Last == nil || st.Last.Outcome != topology.RunDone {
+	if st, err := status(first, "shop-migrate"); err != nil || st.Last == nil || st.Last.Outcome != topology.RunDone {
 		t.Errorf("the migration has not succeeded: %v: %+v", err, st)
 	}
 	hosts := map[string]bool{}
 	addrs := map[string]string{}
 	for app, copies := range map[string]int{"proxy": 1, "web": 2, "worker": 1, "scheduler": 1, "admin": 1, "db": 1, "cache": 1} {
-		st, _ := awaitReady(t, first, app, copies)
+		st, _ := awaitReady(t, first, "shop-"+app, copies)
 		for _, c := range st.Copies {
 			hosts[c.Host] = true
 			for _, port := range c.Ports {
@@ -87,7 +87,7 @@ func awaitHits(t *testing.T, from *rig.Host, image, addr string, hits int) {
 }
 
 // askThroughProxy checks that a copy of web answers a request to the proxy, and knows the
-// service address of db.
+// forwarder's address for db.
 func askThroughProxy(from *rig.Host, addr string) error {
 	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: from.Dial, DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + addr + "/shop/")
@@ -97,7 +97,7 @@ func askThroughProxy(from *rig.Host, addr string) error {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	var got images.Answer
-	if err != nil || json.Unmarshal(body, &got) != nil || !strings.Contains(got.Facts["env.DATABASE_URL"], "@198.19.") {
+	if err != nil || json.Unmarshal(body, &got) != nil || !strings.Contains(got.Facts["env.DATABASE_URL"], "@127.") {
 		return fmt.Errorf("the proxy answers %s: %s", resp.Status, body)
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// releasedProject has the keys and mounts that release 0.3 reads in another way than later ones.
+// releasedProject has the keys and mounts whose conversion has changed between releases.
 // It takes a directory of the hosts.
 const releasedProject = `name: shop
 services:
@@ -49,15 +49,11 @@ services:
 volumes: {db: {}, uploads: {}}
 `
 
-// A project that an earlier release has deployed keeps its processes when this release applies it:
+// A project that the last release has deployed keeps its processes when this release applies it:
 // before the upgrade of the hosts, during it, and after it.
 func TestReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy(t *testing.T) {
 	t.Parallel()
-	rig.EachRecentRelease(t, applyRestartsNothing)
-}
-
-func applyRestartsNothing(t *testing.T, last string) {
-	this := rig.Binary(t)
+	last, this := rig.Released(t, rig.LastRelease), rig.Binary(t)
 	r := rig.New(t, 2)
 	h1, h2 := r.Hosts[0], r.Hosts[1]
 	photos := filepath.Join(filepath.Dir(h1.Dir), "photos")

@@ -6,11 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
@@ -50,62 +48,6 @@ func askProject(t *testing.T, h *rig.Host, name string, port int) (hits int) {
 		return err
 	})
 	return hits
-}
-
-// A project of the earlier form, which has no set, keeps its name, its data and its port before and
-// after the upgrade of the agent. A second project with the same service takes none of them.
-func TestImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade(t *testing.T) {
-	t.Parallel()
-	earlier := rig.Released(t, rig.Level6Release)
-	r := rig.New(t, 1)
-	h := r.Hosts[0]
-	now := h.Binary
-	h.Binary = earlier
-	r.Start()
-	pushSite(t, h)
-	shop, wiki := projectOf(t, h, "shop", "data", "8081"), projectOf(t, h, "wiki", "data", "8082")
-	h.Must("apply", shop)
-	hits := askProject(t, h, "shop", 9090)
-	copyOfDB := func() topology.CopyStatus {
-		st, _ := awaitReady(t, h, "db", 1)
-		return st.Copies[0]
-	}
-	before := copyOfDB()
-	refused := func(want string) {
-		t.Helper()
-		if _, errs, code := h.CLI("apply", wiki); code != 1 || !strings.Contains(errs, want) {
-			t.Fatalf("apply wiki: exit %d, want %q: %s", code, want, errs)
-		}
-	}
-	unchanged := func(flags ...string) {
-		t.Helper()
-		h.Must(append([]string{"apply", shop}, flags...)...)
-		if c := copyOfDB(); c.Pid != before.Pid || c.Version != before.Version {
-			t.Fatalf("db was %+v, and is %+v", before, c)
-		}
-	}
-
-	h.Binary = now // only the command is upgraded
-	refused("first upgrade the agents")
-	h.StopAgent()
-	h.StartAgent()
-	copyOfDB()
-	refused("add --new")
-	unchanged("--earlier")
-	h.Must("apply", wiki)
-	if got := askProject(t, h, "wiki", 8082); got != 1 {
-		t.Errorf("wiki begins with %d hits", got)
-	}
-	unchanged()
-
-	h.Must("apply", "--convert", shop)
-	if got := askProject(t, h, "shop", 8081); got <= hits {
-		t.Errorf("shop has %d hits after the conversion, and had %d", got, hits)
-	}
-	h.Must("delete", "shop", "--yes")
-	if got := askProject(t, h, "wiki", 8082); got < 2 {
-		t.Errorf("wiki has %d hits after shop was deleted", got)
-	}
 }
 
 // The data directory of Docker arrives with its owners and modes, before the first start.

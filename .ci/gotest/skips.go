@@ -72,9 +72,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/dashboard", "TestScreenshotsOfTheDashboardAreGenerated", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestBuildReleases", olderRelease},
 	{"integration", "TestHostsOfTwoReleasesMix", olderRelease},
-	{"integration", "TestReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy", olderRelease},
 	{"integration", "TestBackupsWrittenByEarlierReleasesCanBeRestored", olderRelease},
-	{"integration", "TestComposeMountsOfRelease03SurviveAnUpgradeWithoutARestart", olderRelease},
 	{"integration", "TestHostSettingsReachAllHostsOfAMixedReleaseMesh", olderRelease},
 	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", olderRelease},
 	{"integration/subscribers", "TestBuildReleases", olderRelease},
@@ -82,7 +80,6 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/pairs", "TestMirroredDataSurvivesAPowerLossDuringARollingUpgrade", olderRelease},
 	{"integration/https", "TestBuildReleases", olderRelease},
 	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", olderRelease},
-	{"integration", "TestImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade", olderRelease},
 	{"integration", "TestReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease", olderRelease},
 	{"integration/repository", "TestCommitsOfReleasesAndFormatsAreInTheHistory", noHistory},
 }

@@ -45,7 +45,7 @@ func (l Loader) WriteComposeAsHCL(out io.Writer, path string, showPasswords bool
 	var result compose.Result
 	src, err := l.openProject(path, stdin)
 	if err == nil {
-		result, err = src.convert(compose.Options{Set: src.set, Secrets: showPasswords, Accept: l.Project.Accept, Earlier: l.Project.Form == FormEarlier})
+		result, err = src.convert(compose.Options{Set: src.set, Secrets: showPasswords, Accept: l.Project.Accept})
 	}
 	if err != nil {
 		return api.Invalidf("compose %s: %w", textfile.QuoteArgForMessage(path), err)
@@ -69,17 +69,17 @@ func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (int
 
 // composeSource is a Compose project that has been read from its files.
 type composeSource struct {
+	path  string // as the user has named it
 	dir   projectDir
 	input model.Input
 	model *model.Project
 	set   string
-	name  string // the project name from ProjectOptions.Name; empty if the user gave none
 }
 
 // openProject reads the files of a Compose project.
 func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 	o := l.Project
-	src := &composeSource{dir: projectDir(filepath.Dir(path)), name: o.Name}
+	src := &composeSource{path: path, dir: projectDir(filepath.Dir(path))}
 	in := model.Input{Files: []string{filepath.Base(path)}, Name: cmp.Or(o.Name, l.Set), Profiles: o.Profiles, LookupEnv: l.LookupEnv}
 	switch override := overrideFileOf(path); {
 	case path == "-":
@@ -134,15 +134,7 @@ func relativeTo(dir, path string) string {
 
 // convert converts the Compose project into apps, reading the local files that it refers to.
 func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
-	project := s.model
-	if in := s.input; o.Earlier && in.Name != s.name { // earlier releases did not use --set as the name of the project or of its images
-		in.Name = s.name
-		if earlier, err := model.Load(in); err == nil {
-			project = earlier
-		}
-	}
-
-	result, err := compose.Apps(project, s.withLocalFiles(o))
+	result, err := compose.Apps(s.model, s.withLocalFiles(o))
 	if refused, ok := errors.AsType[*compose.Error](err); ok {
 		for i, n := range refused.Causes {
 			refused.Causes[i].Pos = s.dir.displayPos(n.Pos)
@@ -156,18 +148,6 @@ func (s *composeSource) withLocalFiles(o compose.Options) compose.Options {
 	o.Dir, o.ReadFile, o.Examine = s.input.Dir, s.dir.readFile, s.dir.examine
 	o.Home, _ = os.UserHomeDir() // if the home directory is unknown, paths that begin with ~ are not found
 	return o
-}
-
-// convertAsOlderReleasesDid returns the project's apps as earlier releases would have converted them. If that conversion fails, it
-// returns apps with only their names and images.
-func (s *composeSource) convertAsOlderReleasesDid() (apps []intent.App) {
-	if result, err := s.convert(compose.Options{Set: s.set, Earlier: true, Direct: true}); err == nil {
-		return result.Intents.Apps
-	}
-	for _, n := range s.model.Root.Get("services").All() {
-		apps = append(apps, intent.App{Name: toValidName(n.Key), Run: intent.Run{Image: n.Get("image").String()}})
-	}
-	return apps
 }
 
 // isInactive reports whether an app belongs to a Compose service whose profiles are turned off.

@@ -34,7 +34,6 @@ type Loader struct {
 	// Set is the value of --set: the name under which the declarations are managed together. For a Compose project it
 	// defaults to the project's name. Other input has no default.
 	Set     string
-	Take    bool // lets a Compose project take over existing apps that it does not own (--take)
 	Project ProjectOptions
 	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
 	// the project counts as new.

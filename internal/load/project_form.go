@@ -3,55 +3,78 @@ package load
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/load/compose"
 )
 
 // Release 0.2 gave the apps of a Compose project the plain names of its services, and recorded the project only with --set.
-// Such an app cannot be told from an app that was declared in HCL. So a project gets an app only by the app's set, or by a
-// flag of the user.
+// Such an app cannot be told from an app that was declared in HCL. So a project gets an app without a set only by --convert.
 
-// conversionPlan says whether a Compose project is converted as older releases did, and which existing apps it takes over.
-type conversionPlan struct {
-	legacy  bool
-	adopted []string // existing apps that the project takes over; so far they belong to no project
-	note    string
-}
-
-// namesakes lists the deployed apps that have the earlier form and the name of one of a project's services.
+// namesakes lists the deployed apps that have the form of release 0.2 and the name of a service that has no other app.
 type namesakes struct {
-	owned   []string // in the project's set
-	unowned []string // in no set
-	// ambiguous is the part of unowned beside which a new project would abandon data, or run a program twice, if the app is
-	// the project's own.
-	ambiguous []string
+	owned    []string // in the project's set
+	unowned  []string // in no set
+	withData []string // the part of unowned that has volumes
+	hasApps  bool     // the project's set has an app of one of its services, in either form
 }
 
-// planConversion decides whether a project is converted in the current form or in that of earlier releases.
-func (l Loader) planConversion(src *composeSource, mesh *DeployedState) (conversionPlan, error) {
-	form, alreadyCurrent, hasEarlierApps := l.Project.Form, false, false
-	for _, d := range mesh.Apps {
-		hasEarlierApps = hasEarlierApps || hasEarlierForm(d.Spec)
-		alreadyCurrent = alreadyCurrent || d.Set == src.set && d.Spec.Service != "" && src.model.Root.Get("services", d.Spec.Service) != nil
+// appsToAdopt returns the apps without a set that join the project. Without ProjectOptions.Convert, it refuses a project that
+// has the form of release 0.2, or that would start with empty volumes beside an app that may hold its data.
+func (l Loader) appsToAdopt(src *composeSource, deployed []compose.DeployedApp) ([]string, error) {
+	n := findNamesakes(src, deployed)
+	switch convert := l.Project.Convert; {
+	case convert && len(n.unowned) > 0:
+		l.Note("these apps now belong to project " + src.set + ": " + limitedNameList(n.unowned))
+		return n.unowned, nil
+	case convert && !n.hasApps:
+		return nil, errors.New("no app in the form of release 0.2 has the name of one of its services; leave out --convert, or add the --set of those apps")
+	case convert:
+	case len(n.owned) > 0:
+		return nil, fmt.Errorf("these apps have the form of release 0.2, and run on unchanged until you convert them: %s. "+
+			"They keep their names and volumes, and restart once: %s", limitedNameList(n.owned), l.convertCommand(src))
+	case len(n.withData) > 0:
+		return nil, fmt.Errorf("these apps have volumes, the names of its services, and no set: %s. If release 0.2 made them of this project, run: %s\n"+
+			"If not, give each a set, which restarts nothing: ganglion show %s | ganglion apply --set OTHER -",
+			limitedNameList(n.withData), l.convertCommand(src), n.withData[0])
+	case len(n.unowned) > 0 && !n.hasApps:
+		l.Note("project " + src.set + " is new, and leaves these apps as they are: " + limitedNameList(n.unowned))
+	}
+	return nil, nil
+}
+
+func findNamesakes(src *composeSource, deployed []compose.DeployedApp) (found namesakes) {
+	byName, converted := map[string]compose.DeployedApp{}, map[string]bool{}
+	for _, d := range deployed {
+		byName[d.Spec.Name] = d
+		if d.Set == src.set && d.Spec.Service != "" {
+			converted[d.Spec.Service] = true
+		}
 	}
 
-	switch {
-	case alreadyCurrent && form == FormEarlier:
-		return conversionPlan{}, errors.New("it has the present form, and cannot go back; leave out --earlier")
-	case alreadyCurrent:
-		return conversionPlan{}, nil
-	case mesh.Earlier && (form == FormNew || form == FormConvert):
-		return conversionPlan{}, fmt.Errorf("--%s needs a later release than some voters run; upgrade their agents first (ganglion peers lists them)", form)
+	services := src.model.Root.Get("services").All()
+	plainNames := compose.PlainAppNames(services)
+	for _, s := range services {
+		if d := byName[plainNames[s.Key]]; !converted[s.Key] && d.Set == src.set && hasEarlierForm(d.Spec) {
+			found.owned = append(found.owned, d.Spec.Name)
+		}
+		found.hasApps = found.hasApps || converted[s.Key] || len(found.owned) > 0
 	}
 
-	var found namesakes
-	if hasEarlierApps {
-		found = findNamesakes(src.set, src.convertAsOlderReleasesDid(), mesh)
+	for _, s := range services {
+		// The apps of a project join its set together. Only a service whose profile was off can have been left behind.
+		mayLackSet := !found.hasApps || !s.Get("profiles").Empty()
+		if d := byName[plainNames[s.Key]]; mayLackSet && !converted[s.Key] && d.Set == "" && hasEarlierForm(d.Spec) {
+			found.unowned = append(found.unowned, d.Spec.Name)
+			if len(d.Spec.Volumes) > 0 {
+				found.withData = append(found.withData, d.Spec.Name)
+			}
+		}
 	}
-	return found.chooseForm(src.set, form, mesh.Earlier)
+	return found
 }
 
 // hasEarlierForm reports whether release 0.2 could have made the app of a Compose service.
@@ -59,70 +82,29 @@ func hasEarlierForm(a intent.App) bool {
 	return a.Service == "" && a.Run.Image != "" && a.Run.HostNetwork()
 }
 
-// findNamesakes compares the names of a project's apps, converted as release 0.2 did, with those of the mesh.
-func findNamesakes(set string, projectApps []intent.App, mesh *DeployedState) (found namesakes) {
-	for _, d := range mesh.Apps {
-		i := slices.IndexFunc(projectApps, func(a intent.App) bool { return a.Name == d.Spec.Name })
-		switch {
-		case i < 0 || !hasEarlierForm(d.Spec):
-		case d.Set == set:
-			found.owned = append(found.owned, d.Spec.Name)
-		case d.Set == "":
-			found.unowned = append(found.unowned, d.Spec.Name)
-			declared := projectApps[i].Run
-			if imageBaseName(d.Spec.Run.Image) == imageBaseName(declared.Image) && (len(d.Spec.Volumes) > 0 || maps.Equal(d.Spec.Run.Env, declared.Env)) {
-				found.ambiguous = append(found.ambiguous, d.Spec.Name)
+// convertCommand returns the command line that reads the project as the loader does, and converts it.
+func (l Loader) convertCommand(src *composeSource) string {
+	line := []string{"ganglion apply --convert"}
+	add := func(flag string, values ...string) {
+		for _, v := range values {
+			if v != "" {
+				line = append(line, flag+textfile.QuoteArgForMessage(v))
 			}
 		}
 	}
-	return found
-}
 
-// chooseForm decides how to convert a project that has no app of the current form. Only userChoice adopts an app.
-func (n namesakes) chooseForm(set string, userChoice Form, hasOldVoter bool) (conversionPlan, error) {
-	switch {
-	case userChoice == FormNew && len(n.owned) > 0:
-		return conversionPlan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", limitedNameList(n.owned))
-	case userChoice == FormNew, userChoice == FormConvert && len(n.owned) > 0:
-		return conversionPlan{}, nil
-	case userChoice == FormConvert && len(n.unowned) == 0:
-		return conversionPlan{}, errors.New("no app of an earlier release has the name of one of its services; leave out --convert, or add the --set of those apps")
-	case userChoice != "":
-		p := conversionPlan{legacy: userChoice == FormEarlier, adopted: n.unowned}
-		if len(n.unowned) > 0 {
-			p.note = "these apps now belong to project " + set + ": " + limitedNameList(n.unowned)
-		}
-		return p, nil
-
-	case hasOldVoter && len(n.owned) == 0 && len(n.unowned) > 0:
-		return conversionPlan{},
-			fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
-				"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(n.unowned))
-	case hasOldVoter:
-		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
-	case len(n.owned) > 0:
-		return conversionPlan{
-			legacy: true,
-			note:   "project " + set + " keeps the names, volumes and ports of an earlier release; apply --convert gives it its own network, files and secrets",
-		}, nil
-	case len(n.ambiguous) > 0:
-		return conversionPlan{}, fmt.Errorf("the mesh has apps with the names and images of its services, and no record of their project: %s. "+
-			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them",
-			limitedNameList(n.unowned))
-	case len(n.unowned) > 0:
-		return conversionPlan{note: "project " + set + " is new, and leaves these apps as they are: " + limitedNameList(n.unowned)}, nil
+	o := l.Project
+	add("--set ", l.Set)
+	add("--project-name ", o.Name)
+	add("--profile ", o.Profiles...)
+	add("--env-file ", o.EnvFiles...)
+	add("--accept ", strings.Join(o.Accept, ","))
+	if files := slices.Concat([]string{src.path}, o.Files); o.Explicit {
+		add("-f ", files...)
+	} else {
+		add("", files...)
 	}
-	return conversionPlan{}, nil
-}
-
-const earlierMeshNote = "a voter is of an earlier release, so the apps have the names of their services, " +
-	"and no files or secrets; after the upgrade, apply --convert changes that"
-
-// imageBaseName returns the name of an image without its registry, path, tag and digest.
-func imageBaseName(image string) string {
-	name, _, _ := strings.Cut(image, "@")
-	name, _, _ = strings.Cut(name[strings.LastIndex(name, "/")+1:], ":")
-	return name
+	return strings.Join(line, " ")
 }
 
 // limitedNameList joins at most ten names with commas, and counts the rest.

@@ -1,65 +1,103 @@
 package load
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// app reads "NAME IMAGE WORD…". A word is VARIABLE=VALUE or +VOLUME. The image "-" is none.
-func app(text string) intent.App {
-	words := strings.Fields(text)
-	a := intent.App{Name: words[0], Run: intent.Run{Image: strings.TrimPrefix(words[1], "-"), Env: map[string]string{}}}
-	for _, w := range words[2:] {
-		if volume, ok := strings.CutPrefix(w, "+"); ok {
-			a.Volumes = map[string]intent.Volume{volume: {Path: "/data"}}
-		} else {
-			name, value, _ := strings.Cut(w, "=")
-			a.Run.Env[name] = value
+// meshOf reads apps of the form "SET/NAME WORD…", separated by commas. The words are: data for a volume, program for an app
+// without an image, and service=NAME for the app of a service in the present form.
+func meshOf(text string) *DeployedState {
+	mesh := &DeployedState{}
+	for line := range strings.SplitSeq(text, ",") {
+		words := strings.Fields(line)
+		set, name, _ := strings.Cut(words[0], "/")
+		a := intent.App{Name: name, Run: intent.Run{Image: "other"}}
+		for _, w := range words[1:] {
+			switch w {
+			case "data":
+				a.Volumes = map[string]intent.Volume{"data": {Path: "/data"}}
+			case "program":
+				a.Run = intent.Run{Command: []string{"/bin/" + name}}
+			default:
+				a.Service, a.Run.Network = strings.TrimPrefix(w, "service="), intent.NetworkOwn
+			}
 		}
+		mesh.AddApp(set, a)
 	}
-	return a
+	return mesh
+}
+
+// readShop converts the project shop for a mesh, and returns the names of its apps or the error.
+func readShop(t *testing.T, l Loader, deployed string) string {
+	l.Stdin = strings.NewReader(`name: shop
+services:
+  db: {image: postgres, volumes: ["data:/data"]}
+  web: {image: site}
+  tool: {image: site, profiles: [admin]}
+volumes: {data: {}}`)
+	l.Note = func(string) {}
+	l.LookupEnv = func(string) (string, bool) { return "", false }
+	l.Mesh = func(context.Context) (*DeployedState, error) { return meshOf(deployed), nil }
+	in, _, err := l.Read(t.Context(), "-")
+	if err != nil {
+		return err.Error()
+	}
+	var names []string
+	for _, a := range in.Apps {
+		names = append(names, a.Name)
+	}
+	return fmt.Sprint(names)
 }
 
 func TestProjectGetsAnAppOnlyByItsSetOrByAFlag(t *testing.T) {
-	const db = "db postgres:17 WHO=shop +data"
+	const (
+		beside  = "[shop-db shop-web]"
+		unowned = "have volumes, the names of its services, and no set"
+		owned   = "have the form of release 0.2"
+		nothing = "leave out --convert"
+	)
 	for _, c := range []struct {
-		name, set, deployed, declared string
-		choice                        Form
-		oldVoter                      bool
-		want                          string // the form and the adopted apps, or a part of the error
+		name, deployed, profile string
+		plain, converted        string // the apps, or a part of the error. Default of converted: plain
 	}{
-		{name: "a similar app", deployed: "web site A=1 B=1", declared: "web site A=1 B=2", want: "current"},
-		{name: "data of another program", deployed: "db mariadb WHO=shop +data", declared: db, want: "current"},
-		{name: "an app without an image", deployed: "db - +data", declared: db, want: "current"},
-		{name: "an equal app of another set", set: "prod", deployed: db, declared: db, want: "current"},
-		{name: "an app without an image in the set", set: "shop", deployed: "db -", declared: db, want: "current"},
-
-		{name: "an equal app", deployed: "web site A=1", declared: "web site A=1", want: "add --earlier"},
-		{name: "data of the same program", deployed: "db reg:5000/library/postgres:16@sha256:0 WHO=wiki +data", declared: db, want: "add --new"},
-
-		{name: "by its set", set: "shop", deployed: "db mariadb", declared: db, want: "earlier"},
-		{name: "by its set, converted", set: "shop", deployed: db, declared: db, choice: FormConvert, want: "current"},
-		{name: "by its set, and new", set: "shop", deployed: db, declared: db, choice: FormNew, want: "--project-name"},
-		{name: "--earlier", deployed: db, declared: db, choice: FormEarlier, want: "earlier db"},
-		{name: "--convert", deployed: db, declared: db, choice: FormConvert, want: "current db"},
-		{name: "--new", deployed: db, declared: db, choice: FormNew, want: "current"},
-
-		{name: "an old voter", deployed: "web site", declared: db, oldVoter: true, want: "earlier"},
-		{name: "an old voter, and a namesake", deployed: db, declared: db, oldVoter: true, want: "first upgrade"},
-		{name: "an old voter, and --earlier", deployed: db, declared: db, oldVoter: true, choice: FormEarlier, want: "earlier db"},
+		{name: "an app without data", deployed: "/web", plain: beside, converted: "[shop-db web]"},
+		{name: "an app with data", deployed: "/db data, /web", plain: unowned + ": db.", converted: "[db web]"},
+		{name: "an app without an image", deployed: "/db data program", plain: beside, converted: nothing},
+		{name: "an app of another set", deployed: "prod/db data", plain: beside, converted: nothing},
+		{name: "an app of the set", deployed: "shop/web", plain: owned, converted: "[shop-db web]"},
+		{name: "an app of the set, and one of none", deployed: "shop/web, /db data", plain: owned, converted: "[shop-db web]"},
+		{name: "a converted project", deployed: "shop/db data service=db, shop/web service=web", plain: "[db web]"},
+		{name: "a project beside an app", deployed: "shop/shop-db data service=db, /db data", plain: beside},
+		{name: "a new service beside an app", deployed: "shop/shop-web service=web, /db data", plain: beside},
+		{name: "a profile that is off", deployed: "shop/db service=db, shop/web service=web, /tool data", plain: "[db web]"},
+		{
+			name: "a profile that was off", deployed: "shop/db service=db, shop/web service=web, /tool data", profile: "admin",
+			plain: unowned + ": tool.", converted: "[db web tool]",
+		},
+		{
+			name: "a profile that was off, in the set", deployed: "shop/db service=db, shop/web service=web, shop/tool", profile: "admin",
+			plain: owned, converted: "[db web tool]",
+		},
 	} {
-		mesh := &DeployedState{}
-		mesh.AddApp(c.set, app(c.deployed))
-		p, err := findNamesakes("shop", []intent.App{app(c.declared)}, mesh).chooseForm("shop", c.choice, c.oldVoter)
-		got := []string{"current"}
-		if p.legacy {
-			got[0] = "earlier"
+		for convert, want := range map[bool]string{false: c.plain, true: cmp.Or(c.converted, c.plain)} {
+			l := Loader{Project: ProjectOptions{Convert: convert, Profiles: strings.Fields(c.profile)}}
+			if got := readShop(t, l, c.deployed); !strings.Contains(got, want) {
+				t.Errorf("%s, convert %v: got %s, want %s", c.name, convert, got, want)
+			}
 		}
-		if err != nil && (!strings.ContainsAny(c.want, "- ") || !strings.Contains(err.Error(), c.want)) ||
-			err == nil && strings.Join(append(got, p.adopted...), " ") != c.want {
-			t.Errorf("%s: %+v, %v; want %s", c.name, p, err, c.want)
-		}
+	}
+}
+
+func TestRefusalOfAProjectOfRelease02NamesTheCommandWithItsFlags(t *testing.T) {
+	l := Loader{Set: "prod", Project: ProjectOptions{Explicit: true, Profiles: []string{"admin"}, Accept: []string{"ipc", "gpus"}}}
+	const want = ": ganglion apply --convert --set prod --profile admin --accept ipc,gpus -f -"
+	if got := readShop(t, l, "prod/db data"); !strings.HasSuffix(got, want) {
+		t.Errorf("got %s, want at the end %s", got, want)
 	}
 }

@@ -28,10 +28,9 @@ services:
 
   web:
     <<: *service
-    build: ./web
+    image: shop-web
     expose: ["9090"]
     environment: *environment
-    volumes: ["uploads:/data"]
     healthcheck:
       test: ["CMD", "/server", "-probe"]
       interval: 1s
@@ -102,6 +101,5 @@ services:
     volumes: ["cache:/data"]
 
 volumes:
-  uploads:
   db:
   cache:

@@ -19,18 +19,12 @@ const AcceptAll = "all"
 // Options control how a project is converted, and describe the mesh and the local files around it.
 type Options struct {
 	Set string // name under which the apps are applied together; default: derived from the project name
-	// Earlier selects the legacy conversion, for a project that an earlier release deployed. The apps are then named like
-	// their services, use the host's network, and have no files, secrets or shared volumes.
-	Earlier bool
 	// HostNetwork puts the apps on the host's network, for a mesh that cannot give copies their own. Names of services
 	// in commands and variables are then replaced by references such as ${app.db.pg}.
 	HostNetwork bool
 	// Dev marks a development mesh. There the user need not confirm, with --accept, that the apps run on the host's network.
 	Dev bool
-	// BelowLineage makes the conversion avoid fields that older releases do not support. Set it if any voter runs such a
-	// release. The fields are Port.Local, Update.Order, Volume.KeepFirst, Volume.File, Volume.Owner and Volume.Mode.
-	BelowLineage bool
-	// BelowWriter is the same for Restart.Never of an app that is no job.
+	// BelowWriter means that a voter runs release 0.6, which lacks Restart.Never for an app that is no job.
 	BelowWriter bool
 	// Direct means that the apps are applied at once, so the user cannot edit them first. The conversion then refuses a
 	// project with a key that it cannot honour, and Result has no HCL.
@@ -116,7 +110,6 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	if o.Set == "" {
 		o.Set = AppSetNameForProject(m.Name)
 	}
-	o.HostNetwork = o.HostNetwork || o.Earlier
 	p := &project{Options: o, model: m, serviceByName: map[string]*service{}, servicesByHost: map[string][]*service{}, secrets: map[string][]byte{}}
 
 	list := m.Root.Get("services").All()
@@ -227,7 +220,7 @@ func (p *project) finish() (Result, error) {
 
 // accepts reports whether the user has agreed to run the project without this Compose key.
 func (p *project) accepts(key string) bool {
-	return p.Earlier || slices.Contains(p.Accept, key) || slices.Contains(p.Accept, AcceptAll)
+	return slices.Contains(p.Accept, key) || slices.Contains(p.Accept, AcceptAll)
 }
 
 // put sets a key of a map, and makes the map if it is nil.

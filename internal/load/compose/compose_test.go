@@ -19,7 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/*.hcl, except those of earlier releases")
+var update = flag.Bool("update", false, "rewrite testdata/*.hcl")
 
 // neighbours are the files beside every Compose file in these tests.
 var neighbours = map[string]string{
@@ -54,7 +54,7 @@ func convert(t *testing.T, src string, o Options) (Result, error) {
 	t.Helper()
 	result, err := try(src, neighbours, o)
 	text := checkResult(t, result, err)
-	if !o.Secrets && !o.Earlier {
+	if !o.Secrets {
 		text += fmt.Sprintf("%s %+v", result.HCL, result.Intents)
 	}
 	if strings.Contains(text, "hunter2") {
@@ -127,26 +127,16 @@ func TestExampleProjectsConvertToTheirGoldenHCL(t *testing.T) {
 	}
 }
 
-// TestLegacyConversionMatchesTheEarlierRelease holds Options.Earlier to the output of the release that had no projects.
-func TestLegacyConversionMatchesTheEarlierRelease(t *testing.T) {
-	for _, name := range []string{"shop", "photos"} {
-		want, err := hcl.Parse(name, read(t, name+".earlier.hcl"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := must(t, string(read(t, name+".yaml")), Options{Earlier: true, Direct: true})
-		if diff := intent.Diff(want, got.Intents); len(diff) > 0 || len(got.Secrets) > 0 {
-			t.Errorf("%s: %+v", name, diff)
-		}
-	}
-}
-
 func TestConversionKeepsNamesAndVolumes(t *testing.T) {
 	const src = `
 services:
   db: {image: postgres, volumes: ["./pg:/var/lib/pg", "/srv/dumps:/dumps"], ports: ["127.0.0.1:5432:5432"]}
   Web_1: {image: web, environment: {DB: "db:5432"}, volumes: ["./void:/a"]}`
-	earlier := must(t, src, Options{Earlier: true, Direct: true})
+	var earlier Result // as release 0.2 has converted src
+	earlier.Intents.Apps = []intent.App{
+		{Name: "db", Run: intent.Run{Image: "postgres"}, Volumes: map[string]intent.Volume{"pg": {Path: "/var/lib/pg"}, "dumps": {Path: "/dumps"}}},
+		{Name: "web-1", Run: intent.Run{Image: "web"}, Volumes: map[string]intent.Volume{"void": {Path: "/a"}}},
+	}
 	got := must(t, src, Options{Direct: true, Apps: deployed("myshop", earlier)})
 	for i, a := range got.Intents.Apps {
 		if was := earlier.Intents.Apps[i]; a.Name != was.Name || !maps.Equal(a.Volumes, was.Volumes) || !a.Run.OwnNetwork() || a.Service == "" {
@@ -254,7 +244,6 @@ to run the project with these differences, add --accept docker.sock,environmentt
 			t.Errorf("%v: %v", o.Accept, notes)
 		}
 	}
-	must(t, src, Options{Direct: true, Earlier: true})
 }
 
 func TestOversizedComposeFilesAreRefused(t *testing.T) {
@@ -290,8 +279,8 @@ func FuzzApps(f *testing.F) {
 	for i, tc := range cases {
 		f.Add(caseFile(tc.keys), i%2 == 0, i%5 == 0)
 	}
-	f.Fuzz(func(t *testing.T, src string, direct, earlier bool) {
-		o := Options{Set: "s", Direct: direct, Earlier: earlier, Accept: []string{AcceptAll}}
+	f.Fuzz(func(t *testing.T, src string, direct, hostNetwork bool) {
+		o := Options{Set: "s", Direct: direct, HostNetwork: hostNetwork, Accept: []string{AcceptAll}}
 		result, err := try(src, neighbours, o)
 		checkResult(t, result, err)
 		if e, refused := errors.AsType[*Error](err); refused && len(e.Keys) > 0 {

@@ -23,7 +23,7 @@ func capabilityNames(list *model.Node) (names []string) {
 
 func readCapabilities(s *service, list *model.Node) {
 	names := capabilityNames(list)
-	if slices.Contains(names, "ALL") && !s.project.Earlier {
+	if slices.Contains(names, "ALL") {
 		names = nil
 		for n := 0; syntax.CapabilityName(n) != ""; n++ {
 			names = append(names, syntax.CapabilityName(n))
@@ -87,7 +87,7 @@ func readUlimits(s *service, list *model.Node) {
 		switch {
 		case n.Key != "nofile":
 			limit := strings.ReplaceAll(strings.Join(slices.Compact([]string{soft.Text, hard.Text}), ":"), "-1", "unlimited")
-			skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { put(&a.Run.Ulimits, n.Key, limit) }))(s, n)
+			s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { put(&a.Run.Ulimits, n.Key, limit) })
 		case hard.Text == "-1":
 			s.app.Run.OpenFiles = maxOpenFiles
 		default: // nofile takes the hard limit, since a program may raise its soft limit that far

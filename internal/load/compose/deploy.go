@@ -48,26 +48,17 @@ func readReplicas(s *service, n *model.Node) {
 	}
 }
 
-// readCPUs converts a CPU limit. For a project that an older release deployed (Options.Earlier), it also reserves that much
-// CPU, as that release did.
 func readCPUs(s *service, n *model.Node) {
 	cores, err := strconv.ParseFloat(n.Text, 64)
-	switch {
-	case err != nil:
+	if err != nil {
 		s.reportDifference(n.Pos, n.Key, "%s: %s is not a number of cores such as 0.5", n.Key, quote(n.Text))
-	case s.project.Earlier:
-		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
-	default:
-		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
+		return
 	}
+	s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
 }
 
 func readMemory(s *service, n *model.Node) {
-	switch size, ok := s.parseSize(n.Pos, n.Key, n.Text); {
-	case !ok:
-	case s.project.Earlier:
-		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
-	default:
+	if size, ok := s.parseSize(n.Pos, n.Key, n.Text); ok {
 		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
 	}
 }
@@ -86,7 +77,7 @@ func readConstraints(s *service, list *model.Node) {
 			s.updateAppOrReportKey(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
 		case m[1] == "node.role", m[1] == "node.platform.os":
 			s.noteIgnored(m[1])
-		case m[1] == "node.hostname" && m[2] == "==" && !s.project.Earlier:
+		case m[1] == "node.hostname" && m[2] == "==":
 			s.updateAppOrReportKey(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
 		default:
 			s.reportDifference(n.Pos, key, "constraint %s cannot be honoured: give the hosts a label in agent.hcl, and write node.labels.NAME == VALUE", quote(n.Text))
@@ -143,8 +134,7 @@ func readUpdateOrder(s *service) {
 	if order == "" || s.app.Update.Order != "" {
 		return
 	}
-	known := !s.project.Earlier && !s.project.BelowLineage
-	if (!known || s.updateAppIfValid(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
+	if s.updateAppIfValid(func(a *intent.App) { a.Update.Order = order }) != nil && !n.Empty() {
 		s.noteIgnored("deploy.update_config.order")
 	}
 }

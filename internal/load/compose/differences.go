@@ -62,7 +62,7 @@ func (s *service) containerName() string {
 // noteDifferencesFromDocker notes how new services will behave differently than under Docker, where no Compose key is the cause.
 func (p *project) noteDifferencesFromDocker() {
 	added := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool { return s.deployed.Name != "" })
-	if p.SecretSets == nil || p.Earlier || len(added) == 0 { // SecretSets is nil without a mesh, and every service would then look new
+	if p.SecretSets == nil || len(added) == 0 { // SecretSets is nil without a mesh, and every service would then look new
 		return
 	}
 

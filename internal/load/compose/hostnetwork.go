@@ -18,7 +18,7 @@ const AcceptHostNetwork = "host-network"
 func (p *project) noteOpenPorts() {
 	const text = "copies use the network of their hosts, so ports that the file does not publish are open there too"
 	for _, s := range p.services {
-		if s.app.Run.HostNetwork() && !s.wantsHostNetwork() && !s.hadHostNetwork() && !p.Dev && !p.Earlier {
+		if s.app.Run.HostNetwork() && !s.wantsHostNetwork() && !s.hadHostNetwork() && !p.Dev {
 			p.addFinding(finding{Note: Note{Pos: s.source.Pos}, key: AcceptHostNetwork}, text)
 			return
 		}
@@ -48,7 +48,7 @@ func (p *project) groupHostNetworkServices() {
 	members := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool {
 		return s.app.PerHost || s.hasNoCopies() || !usesHostGateway(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
 	})
-	if p.Earlier || !slices.ContainsFunc(members, (*service).wantsHostNetwork) {
+	if !slices.ContainsFunc(members, (*service).wantsHostNetwork) {
 		return
 	}
 

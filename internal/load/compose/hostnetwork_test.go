@@ -88,13 +88,10 @@ func TestFallbackToTheHostNetworkNeedsConfirmation(t *testing.T) {
 
 func TestPortInHostModeIsPublishedLocally(t *testing.T) {
 	const src = "services: {mail: {image: mail, ports: [{target: 25, published: 2525, mode: host}, '80:80']}}"
-	before := must(t, src, Options{Set: "p", BelowLineage: true})
+	before := must(t, strings.Replace(src, ", mode: host", "", 1), Options{Set: "p"})
 	now := must(t, src, Options{Set: "p", Apps: deployed("p", before)})
 	was, is := before.Intents.Apps[0], now.Intents.Apps[0]
-	if was.Ports["port-25"].Local || !strings.Contains(fmt.Sprint(before.Notes), "mode: host is left out") {
-		t.Errorf("with an earlier voter: %+v, %v", was.Ports, before.Notes)
-	}
-	if !is.Ports["port-25"].Local || is.Ports["port-80"].Local || !strings.Contains(fmt.Sprint(now.Notes), "now answers only") {
+	if was.Ports["port-25"].Local || !is.Ports["port-25"].Local || is.Ports["port-80"].Local || !strings.Contains(fmt.Sprint(now.Notes), "now answers only") {
 		t.Errorf("%+v, %v", is.Ports, now.Notes)
 	}
 	if was.Version() != is.Version() || !is.WithPortsOf(was).Ports["port-25"].Local {

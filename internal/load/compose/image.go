@@ -40,7 +40,7 @@ func readImage(s *service) {
 	}
 	s.app.Run.Image = name
 	if !build.Empty() && (image.String() == "" || !shouldPullInsteadOfBuild(s, build)) {
-		skipInLegacyConversion(readBuild)(s, build)
+		readBuild(s, build)
 	}
 }
 

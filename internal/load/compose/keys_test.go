@@ -129,35 +129,32 @@ var cases = []keyCase{
 	{`"a\e[2J\napp": 1`, "", `!a\x1b[2J\napp is no key`},
 }
 
-// hostNetworkCases are for the form of earlier releases.
+// hostNetworkCases are for a mesh in which no host can give a copy its own network.
 var hostNetworkCases = []keyCase{
-	{`environment: {A: "db:5432,db:5432"}`, `A = "${app.db.port-5432},${app.db.port-5432}"`, ""},
-	{`environment: {A: "postgres://db:db@db/db"}`, `A = "postgres://db:db@${app.db.port-5432}/db"`, ""},
-	{`environment: {A: "jdbc:postgresql://store:5432/x"}`, `A = "jdbc:postgresql://${app.db.port-5432}/x"`, ""},
-	{`environment: {A: "amqp://mq"}`, `A = "amqp://${app.mq.port-5672}"`, "port 5672 is added"},
-	{`environment: {PGHOST: db, PGPORT: 5432}`, `PGHOST = "${app.db.port-5432.host}" PGPORT = "${app.db.port-5432.port}"`, ""},
-	{`environment: {DB_HOST: db}`, `DB_HOST = "${app.db.port-5432.host}"`, "pass the port too"},
-	{`environment: {MQ_HOST: mq}`, `MQ_HOST = "mq.main.internal"`, "list the port of mq in expose"},
-	{`environment: {REDIS_HOST: cache}`, `"${app.cache.port-6379.host}"`, "pass the port too"},
-	{`environment: {A: "cache:6379"}`, `"${app.cache.port-6379}"`, ""},
-	{`environment: {A: "postgresql+asyncpg://u@db/x"}`, `u@${app.db.port-5432}/x"`, ""},
-	{`environment: {A: "host=db user=db"}`, `"host=${app.db.port-5432.host} user=db"`, "pass the port too"},
-	{`command: ["--to=db:5432", "db:5432"]`, `args = ["--to=${app.db.port-5432}", "${app.db.port-5432}"]`, ""},
-	{`command: [sh, -c, "psql -h db"]`, `"psql -h ${app.db.port-5432.host}"`, "pass the port too"},
-	{`command: ping db`, `["ping", "db"]`, "write db.main.internal"},
+	{`environment: {A: "db:5432,db:5432"}`, `A = "${app.myshop-db.port-5432},${app.myshop-db.port-5432}"`, ""},
+	{`environment: {A: "postgres://db:db@db/db"}`, `A = "postgres://db:db@${app.myshop-db.port-5432}/db"`, ""},
+	{`environment: {A: "jdbc:postgresql://store:5432/x"}`, `A = "jdbc:postgresql://${app.myshop-db.port-5432}/x"`, ""},
+	{`environment: {A: "amqp://mq"}`, `A = "amqp://${app.myshop-mq.port-5672}"`, "port 5672 is added"},
+	{`environment: {PGHOST: db, PGPORT: 5432}`, `PGHOST = "${app.myshop-db.port-5432.host}" PGPORT = "${app.myshop-db.port-5432.port}"`, ""},
+	{`environment: {DB_HOST: db}`, `DB_HOST = "${app.myshop-db.port-5432.host}"`, "pass the port too"},
+	{`environment: {MQ_HOST: mq}`, `MQ_HOST = "myshop-mq.main.internal"`, "list the port of myshop-mq in expose"},
+	{`environment: {REDIS_HOST: cache}`, `"${app.myshop-cache.port-6379.host}"`, "pass the port too"},
+	{`environment: {A: "cache:6379"}`, `"${app.myshop-cache.port-6379}"`, ""},
+	{`environment: {A: "postgresql+asyncpg://u@db/x"}`, `u@${app.myshop-db.port-5432}/x"`, ""},
+	{`environment: {A: "host=db user=db"}`, `"host=${app.myshop-db.port-5432.host} user=db"`, "pass the port too"},
+	{`command: ["--to=db:5432", "db:5432"]`, `args = ["--to=${app.myshop-db.port-5432}", "${app.myshop-db.port-5432}"]`, ""},
+	{`command: [sh, -c, "psql -h db"]`, `"psql -h ${app.myshop-db.port-5432.host}"`, "pass the port too"},
+	{`command: ping db`, `["ping", "db"]`, "write myshop-db.main.internal"},
 	{`environment: {A: "db:17"}`, `A = "db:17"`, "does not resolve"},
 	{`environment: {A: "https://db:5432"}`, `A = "https://db:5432"`, "does not resolve"},
 	{`environment: {A: "http://a:8000"}`, `A = "http://a:8000"`, "does not resolve"},
 	{`environment: {A: /var/db, B: "db.example:5432", DB_USER: db}`, `{ A = "/var/db" B = "db.example:5432" DB_USER = "db" }`, ""},
-	{`entrypoint: psql -h db`, `["psql", "-h", "${app.db.port-5432.host}"]`, "pass the port too"},
+	{`entrypoint: psql -h db`, `["psql", "-h", "${app.myshop-db.port-5432.host}"]`, "pass the port too"},
 	{`healthcheck: {test: "curl http://a:80"}`, `"curl http://localhost:80"`, ""},
-	{`image: store, command: work`, `expose = false`, "ports free for app db"},
+	{`image: store, command: work`, `expose = false`, "ports free for app myshop-db"},
 	{`ports: ["8053:5353/udp", 5353]`, `port "port-5353" { static = 5353 protocol = "tcp+udp" }`, "clients use 5353"},
-	{`ports: ["[::1]:7000-7001:7000-7001"]`, `static = 7000 } port "port-7001"`, "open on all addresses"},
+	{`ports: ["[::1]:7000-7001:7000-7001"]`, `static = 7000 } port "port-7001"`, "!open on all addresses"},
 	{`expose: [5432]`, `static = 5432`, "need different hosts"},
-	{`volumes: ["./example.org:/srv/example.org", "/srv/x:/x"]`, `volume "example-org" { path = "/srv/example.org" } volume "x"`, ""},
-	{`volumes: ["./plain:/plain", "./conf:/conf:ro", "/proc:/p", "./sql:/docker-entrypoint-initdb.d"]`, `image = "x" } }`, "apply --convert"},
-	{`mem_limit: 1g, init: true`, `image = "x" } resources { memory = "1GiB" }`, "apply --convert"},
 }
 
 func caseFile(keys string) string {
@@ -177,8 +174,8 @@ secrets: {tls: {external: true}}
 
 func TestEachComposeKeyIsConvertedAsExpected(t *testing.T) { testKeys(t, cases, Options{}) }
 
-func TestLegacyConversionOfEachComposeKey(t *testing.T) {
-	testKeys(t, hostNetworkCases, Options{Earlier: true})
+func TestEachComposeKeyIsConvertedForTheHostNetwork(t *testing.T) {
+	testKeys(t, hostNetworkCases, Options{HostNetwork: true, Dev: true})
 }
 
 func testKeys(t *testing.T, cases []keyCase, o Options) {
@@ -201,26 +198,6 @@ func testKeys(t *testing.T, cases []keyCase, o Options) {
 		_, err = convert(t, caseFile(tc.keys), direct)
 		if e, refused := errors.AsType[*Error](err); refused != refuses || refused && e.Causes[0].Line == 0 {
 			t.Errorf("%s: want a refusal with a line: %v; got %v", tc.keys, refuses, err)
-		}
-	}
-}
-
-func TestWhichServicesBecomeJobsInLegacyConversion(t *testing.T) {
-	const steady = `, z: {image: z, restart: always}`
-	for services, job := range map[string]bool{
-		`a: {image: x, restart: "no"}` + steady:                                                      true,
-		`a: {image: x, restart: "no"}, z: {image: z, restart: "no"}`:                                 false,
-		`a: {image: x, restart: "no", ports: [80]}` + steady:                                         false,
-		`a: {image: x, restart: "no", healthcheck: {test: x}}` + steady:                              false,
-		`a: {image: postgres, restart: "no"}` + steady:                                               false,
-		`a: {image: x, restart: "no"}, b: {image: b, command: [-h, a]}` + steady:                     false,
-		`a: {image: x}` + steady:                                                                     false,
-		`db_init: {image: x}`:                                                                        true,
-		`migrate: {image: x, restart: always}`:                                                       false,
-		`a: {image: x}, b: {image: b, depends_on: {a: {condition: service_completed_successfully}}}`: true,
-	} {
-		if a := must(t, "services: {"+services+"}", Options{Earlier: true}).Intents.Apps[0]; a.Once != job {
-			t.Errorf("%s: once = %v", services, a.Once)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 )
 
@@ -84,7 +83,7 @@ func readRestart(s *service) {
 	n := restartPolicyNode(s)
 	at := cmp.Or(n, s.source).Pos
 	policy, retries, _ := strings.Cut(n.String(), ":")
-	if s.mustComplete || s.project.Earlier && looksLikeJob(s, policy) {
+	if s.mustComplete {
 		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Once = true })
 	}
 	if when := s.source.Get(model.Extension, "schedule"); when != nil {
@@ -96,34 +95,13 @@ func readRestart(s *service) {
 	case slices.Contains(alwaysPolicies, policy):
 	case policy != "" && policy != "on-failure" && !slices.Contains(neverPolicies, policy):
 		s.reportDifference(at, "restart", "restart %s is not a policy; write always, unless-stopped, on-failure or no", quote(n.Text))
-	case !job && !s.project.Earlier:
+	case !job:
 		// On is set for "no" too, because it is part of the version of an app that an earlier release has deployed.
 		never := slices.Contains(neverPolicies, policy) && !s.project.BelowWriter
 		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.On, a.Restart.Never = intent.RestartOnFailure, never })
-	case !job:
 	case slices.Contains(neverPolicies, policy):
 		s.app.Restart.Never = true
 	case limit > 0:
 		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.Limit = limit })
 	}
-}
-
-var jobName = lazyregexp.New(`(^|-)(init|setup|bootstrap|seed|migrate|migrations?)(-|$)`)
-
-// looksLikeJob reports whether the legacy conversion (Options.Earlier) treats a service as a job that runs once.
-func looksLikeJob(s *service, policy string) bool {
-	checked := slices.ContainsFunc(s.app.Checks, func(c intent.Check) bool { return c.Type == intent.CheckExec })
-	switch {
-	case slices.Contains(alwaysPolicies, policy), len(s.app.Ports) > 0, checked, s.isReached, s.app.Copies() != 1:
-		return false
-	case jobName().MatchString(s.app.Name):
-		return true
-	case !slices.Contains(neverPolicies, policy), imagePort(s) > 0 && !s.hasOwnCommand():
-		return false
-	}
-	// If other services are set to always restart, an explicit restart: "no" suggests that this one is meant to exit.
-	// Otherwise it may just be the author's habit.
-	return slices.ContainsFunc(s.project.services, func(o *service) bool {
-		return slices.Contains(alwaysPolicies, restartPolicyNode(o).String())
-	})
 }

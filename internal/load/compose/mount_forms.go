@@ -33,8 +33,6 @@ func propagateMountOverrides(all []*mount) {
 			m.service.reportFatal(m.pos, "x-ganglion.as: %s is not data, source, file or bind", quote(m.chosenForm))
 		case m.kind != kindBind && m.chosenForm != asData:
 			m.service.reportFatal(m.pos, "x-ganglion.as: only a mount of type bind can be a %s; remove the key", m.chosenForm)
-		case m.service.project.Earlier:
-			m.service.note(m.pos, "x-ganglion.as is left out: %s", convertFirstHint)
 		}
 
 		for _, o := range all {
@@ -58,7 +56,7 @@ func (m *mount) becomesSingleFileVolume(all []*mount) bool {
 	switch _, isFile := s.deployed.Files[m.target]; {
 	case m.local.Dir, m.chosenForm == asFile:
 	case m.chosenForm == "":
-		return alone && m.isWritable() && !isFile && !s.project.BelowLineage && len(s.mounts) <= intent.MaxVolumes/2 &&
+		return alone && m.isWritable() && !isFile && len(s.mounts) <= intent.MaxVolumes/2 &&
 			m.local.Mode&0o111 == 0 && !settingsPath().MatchString(m.target)
 	case !alone:
 		s.reportFatal(m.pos, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))
@@ -123,7 +121,7 @@ func (p *project) describeMounts() (notes []Note) {
 		var forms []string
 		for _, m := range s.mounts {
 			form, losesWrites := describeMountAt(s.app, m.target, m.kind == kindBind)
-			if deployedForm, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == deployedForm && !p.AllMounts {
+			if deployedForm, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); form == "" || form == deployedForm && !p.AllMounts {
 				continue
 			}
 			if form != plainVolumeForm || p.AllMounts {

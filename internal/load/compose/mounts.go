@@ -73,21 +73,21 @@ func readVolumes(s *service, list *model.Node) {
 			sameOnAllHosts: n.Get(model.Extension, "same_on_all_hosts").True(),
 		}
 		options := []string{"size=" + n.Get("tmpfs", "size").String(), "mode=" + n.Get("tmpfs", "mode").String()}
-		if m.kind == kindVolume && m.source != "" && !s.project.Earlier {
+		if m.kind == kindVolume && m.source != "" {
 			options = readVolumeDriver(m)
 			m.source = path.Join(m.source, n.Get("volume", "subpath").String())
 		}
 
 		switch dir := s.project.Dir; {
 		case m.kind == kindTmpfs:
-			skipInLegacyConversion(func(s *service, n *model.Node) { addTmpfs(s, n.Pos, m.target, options) })(s, &model.Node{Pos: n.Pos, Key: kindTmpfs})
+			addTmpfs(s, n.Pos, m.target, options)
 			continue
 		case m.kind == kindVolume:
 			m.store = "volume:" + cmp.Or(m.source, ":"+s.source.Key+":"+strings.ReplaceAll(m.target, "/", ":"))
 		case m.kind != kindBind:
 			s.reportDifference(n.Pos, "volumes.type", "the mount of type %s cannot be honoured: ganglion has volume, bind and tmpfs", quote(m.kind))
 			continue
-		case len(dir) > 1 && pathtree.Within(cleanPath(m.source), dir) && !s.project.Earlier: // an absolute path within the project, as ${PWD}/data gives
+		case len(dir) > 1 && pathtree.Within(cleanPath(m.source), dir): // an absolute path within the project, as ${PWD}/data gives
 			m.source = "." + strings.TrimPrefix(cleanPath(m.source), dir)
 			fallthrough
 		default:
@@ -134,8 +134,6 @@ func inheritMounts(s, from *service, readOnly bool, seen map[*service]bool) {
 		name, markedReadOnly := strings.CutSuffix(strings.TrimSuffix(n.Text, ":rw"), ":ro")
 		kind, rest, _ := strings.Cut(name, ":")
 		switch other := cmp.Or(s.project.serviceByName[name], s.project.findContainer(kind, rest)); {
-		case s.project.Earlier:
-			s.note(n.Pos, "volumes_from is left out: %s", convertFirstHint)
 		case other == nil || len(other.mounts)+len(other.source.Get("volumes_from").All()) == 0:
 			s.reportDifference(n.Pos, "volumes_from",
 				"volumes_from %s cannot be honoured: name a service of the project, and list the volumes of its image in it", quote(n.Text))
@@ -170,8 +168,6 @@ func (p *project) declareMounts() {
 	propagateMountOverrides(all)
 	for _, m := range all {
 		switch {
-		case p.Earlier:
-			declareLegacyMount(m)
 		case m.kind == kindVolume:
 			volumes = append(volumes, m)
 		case m.chosenForm == asBind:
@@ -311,24 +307,5 @@ func pinAppsUsingHostPaths(mounts []*mount) {
 				s.updateAppOrReportKey(m.pos, "volumes", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), name) })
 			}
 		}
-	}
-}
-
-// legacyHostPath matches the host paths for which the legacy conversion (Options.Earlier) declares no volume.
-var legacyHostPath = lazyregexp.New(`^/(?:$|(?:proc|sys|dev|run|var/run|lib/modules|var/lib/docker/(?:containers|volumes))(?:/|$)|(?:etc|usr|var/log|var/lib/docker|etc/localtime|etc/timezone)$)|\.sock(et)?$`)
-
-// declareLegacyMount converts a mount as earlier releases did: each writable directory gets a volume of its own.
-func declareLegacyMount(m *mount) {
-	s, volume := m.service, !m.readOnly && !strings.ContainsAny(m.target, ` :%\"'`)
-	if m.kind == kindBind && volume {
-		source, build := path.Clean(m.source), s.source.Get("build", "context")
-		entry, err := s.project.Examine(m.source)
-		volume = !legacyHostPath().MatchString(source) && !strings.HasSuffix(m.target, "initdb.d") &&
-			(build == nil || path.Clean(build.Text) != source) && (err == nil && entry.Dir || err != nil && !m.isNamedLikeFile())
-	}
-	if !volume {
-		s.note(m.pos, "the mount at %s is left out: %s", quote(m.target), convertFirstHint)
-	} else if err := s.updateAppIfValid(func(a *intent.App) { put(&a.Volumes, newVolumeName(s, m.baseName()), intent.Volume{Path: m.target}) }); err != nil {
-		s.note(m.pos, "the mount at %s is left out: %s", quote(m.target), firstReason(err))
 	}
 }

@@ -67,8 +67,8 @@ func (p *project) meshWideName(name string, taken func(string) bool) string {
 // createServices creates the conversion state of each Compose service, and names its app. An app that is already deployed
 // keeps its name.
 func (p *project) createServices(list []*model.Node) {
-	earlier, taken := legacyAppNames(list), map[string]bool{}
-	unmatched := map[string]intent.App{} // the project's deployed apps, by service name; a legacy app has the key "/APP"
+	plainNames, taken := PlainAppNames(list), map[string]bool{}
+	unmatched := map[string]intent.App{} // the project's deployed apps, by service name; an app without a service has the key "/APP"
 	for _, d := range p.Apps {
 		if taken[d.Spec.Name] = true; d.Set == p.Set {
 			unmatched[cmp.Or(d.Spec.Service, "/"+d.Spec.Name)] = d.Spec
@@ -78,7 +78,7 @@ func (p *project) createServices(list []*model.Node) {
 	// Match each service with its deployed app.
 	for _, n := range list {
 		s := &service{project: p, source: n, portLines: map[string]model.Pos{}}
-		for _, key := range []string{n.Key, "/" + earlier[n.Key]} {
+		for _, key := range []string{n.Key, "/" + plainNames[n.Key]} {
 			if a, ok := unmatched[key]; ok && s.deployed.Name == "" {
 				s.deployed = a
 				delete(unmatched, key)
@@ -95,12 +95,9 @@ func (p *project) createServices(list []*model.Node) {
 	}
 
 	for _, s := range p.services {
-		s.app = intent.App{Name: earlier[s.source.Key], Run: intent.Run{Image: blankImage}}
-		if p.Earlier {
-			continue
-		}
 		former := s.adoptAppOfRenamedService(unmatched)
-		if s.app.Name = s.deployed.Name; s.app.Name == "" {
+		s.app = intent.App{Name: s.deployed.Name, Run: intent.Run{Image: blankImage}}
+		if s.app.Name == "" {
 			s.app.Name = p.meshWideName(s.source.Key, func(name string) bool { return taken[name] })
 		}
 		taken[s.app.Name] = true
@@ -138,8 +135,8 @@ func (s *service) adoptAppOfRenamedService(orphans map[string]intent.App) (forme
 	return found[0]
 }
 
-// legacyAppNames returns the name that earlier releases gave the app of each service.
-func legacyAppNames(list []*model.Node) map[string]string {
+// PlainAppNames returns the name that release 0.2 gave the app of each service, by the name of the service.
+func PlainAppNames(list []*model.Node) map[string]string {
 	names, taken := map[string]string{}, map[string]bool{}
 	for _, n := range list {
 		taken[n.Key] = true

@@ -33,7 +33,7 @@ func readNetworkMode(s *service) {
 
 	network := intent.NetworkOwn
 	switch kind, name, _ := strings.Cut(n.String(), ":"); {
-	case kind == intent.NetworkHost, p.HostNetwork && kind != intent.NetworkNone, p.Earlier:
+	case kind == intent.NetworkHost, p.HostNetwork && kind != intent.NetworkNone:
 		return
 	case kind == "", kind == "bridge", kind == "default":
 	case kind == intent.NetworkNone:

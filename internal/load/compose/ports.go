@@ -115,11 +115,7 @@ func declarePublishedPort(s *service, m portMapping) {
 	if number == 0 {
 		number = chooseHostPort(s, name, port)
 	}
-	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
-	if port.Local = m.local && !s.project.BelowLineage; m.local && !port.Local {
-		s.note(m.pos,
-			"mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
-	}
+	port.Publish, port.Local = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number))), m.local
 
 	// Entries that differ only in their protocol become one port.
 	for other, existing := range s.app.Ports {

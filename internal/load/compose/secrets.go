@@ -63,8 +63,8 @@ func (p *project) markPasswordLines(n *model.Node, depth int) (found bool) {
 	return found
 }
 
-// inlinesPasswords reports whether passwords are written into the apps, and not stored as secrets of the mesh.
-func (p *project) inlinesPasswords() bool { return p.Earlier && p.Direct || p.Secrets && !p.Direct }
+// inlinesPasswords reports whether passwords are written into the printed HCL, and not stored as secrets of the mesh.
+func (p *project) inlinesPasswords() bool { return p.Secrets && !p.Direct }
 
 // textWithSecrets converts the text of a command word, a variable or a file. Each password in it is replaced by the
 // placeholder of a secret.

@@ -39,20 +39,6 @@ func nestedKeysHandler(prefix string, handlers composeKeyHandlers) composeKeyHan
 	return func(s *service, n *model.Node) { s.readKeys(n, prefix, handlers) }
 }
 
-// skipInLegacyConversion wraps the conversion of a key that older releases ignored. For a project that such a release
-// deployed (Options.Earlier), the key is still ignored, with a warning.
-func skipInLegacyConversion(read composeKeyHandler) composeKeyHandler {
-	return func(s *service, n *model.Node) {
-		if s.project.Earlier {
-			s.note(n.Pos, "%s is left out: %s", n.Key, convertFirstHint)
-		} else {
-			read(s, n)
-		}
-	}
-}
-
-const convertFirstHint = "an earlier release deployed the project; apply --convert adds it"
-
 // handlerThatSetsAppField returns a function that converts a Compose key by setting a field of the app. A value that makes the app
 // invalid is reported instead.
 func handlerThatSetsAppField(setField func(a *intent.App, n *model.Node)) composeKeyHandler {
@@ -87,14 +73,14 @@ func readService(s *service) {
 		"working_dir": handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Dir = n.Text }),
 		"privileged":  handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Privileged = n.True() }),
 
-		"secrets": skipInLegacyConversion(readSecrets), "configs": skipInLegacyConversion(readConfigs),
-		"tmpfs": skipInLegacyConversion(readTmpfs), "shm_size": skipInLegacyConversion(readShmSize),
-		"hostname": skipInLegacyConversion(readHostname), "extra_hosts": skipInLegacyConversion(readExtraHosts), "sysctls": skipInLegacyConversion(readSysctls),
-		"cap_drop": skipInLegacyConversion(readDroppedCapabilities), "security_opt": skipInLegacyConversion(readSecurityOptions),
-		"init":      skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),
-		"read_only": skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() })),
-		"group_add": skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) })),
-		"dns":       skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) })),
+		"secrets": readSecrets, "configs": readConfigs,
+		"tmpfs": readTmpfs, "shm_size": readShmSize,
+		"hostname": readHostname, "extra_hosts": readExtraHosts, "sysctls": readSysctls,
+		"cap_drop": readDroppedCapabilities, "security_opt": readSecurityOptions,
+		"init":      handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() }),
+		"read_only": handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() }),
+		"group_add": handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) }),
+		"dns":       handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) }),
 
 		"tty": readTerminal, "stdin_open": readTerminal, "domainname": readDomainName, "pull_policy": readPullPolicy,
 

@@ -31,9 +31,6 @@ func TestComposeUpdateOrderAndPullPolicyConvertWithoutANewVersion(t *testing.T) 
 		if plain := must(t, "services: {a: {image: x}}", Options{}).Intents.Apps[0]; got != want || a.Version() != plain.Version() {
 			t.Errorf("%s: %q, want %q; version %s, want %s", keys, got, want, a.Version(), plain.Version())
 		}
-		if a := must(t, file, Options{BelowLineage: true}).Intents.Apps[0]; a.Update != (intent.Update{}) {
-			t.Errorf("%s below the level: %+v", keys, a.Update)
-		}
 	}
 }
 
@@ -45,10 +42,11 @@ func TestHealthcheckHintNamesTheComposeKey(t *testing.T) {
 
 func TestContainerNameDoesNotForceStopFirstOnADeployedService(t *testing.T) {
 	const file = "services: {a: {image: x, container_name: a}}"
-	for _, earlier := range []bool{true, false} {
-		first := must(t, file, Options{Set: "s", BelowLineage: earlier})
+	for _, order := range []string{"", intent.OrderStopFirst} { // release 0.3 has set no order
+		first := must(t, file, Options{Set: "s"})
+		first.Intents.Apps[0].Update.Order = order
 		if changes := intent.Diff(first.Intents, must(t, file, Options{Set: "s", Apps: deployed("s", first)}).Intents); len(changes) > 0 {
-			t.Errorf("deployed by an earlier release: %v; %+v", earlier, changes)
+			t.Errorf("deployed with the order %q: %+v", order, changes)
 		}
 	}
 }

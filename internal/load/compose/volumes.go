@@ -221,7 +221,7 @@ func (m *mount) needsSharing(mountCount int) bool {
 func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentWithApp bool) {
 	source := p.localPath(m.source)
 	if sentWithApp {
-		v.Source, v.KeepFirst = source, m.chosenForm != asSource && !m.isSingleFile && !p.BelowLineage
+		v.Source, v.KeepFirst = source, m.chosenForm != asSource && !m.isSingleFile
 	}
 	if sentWithApp && m.keepsDeployedSource() {
 		v.Source = m.deployedSource()
@@ -251,10 +251,8 @@ func (p *project) setOwnerAndMode(v *intent.Volume, m *mount, mounts []*mount) {
 	switch {
 	case m.ownsExistingVolume():
 		v.Owner, v.Mode = m.deployedVolume().Owner, m.deployedVolume().Mode
-	case slices.ContainsFunc(mounts, noCopy) && (p.BelowLineage || slices.ContainsFunc(mounts, func(o *mount) bool { return !o.noCopy })):
-		m.service.note(m.pos, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: "+
-			"the volume begins with the files of an image", quote(m.target))
-	case p.BelowLineage:
+	case slices.ContainsFunc(mounts, noCopy) && slices.ContainsFunc(mounts, func(o *mount) bool { return !o.noCopy }):
+		m.service.note(m.pos, "nocopy has no effect on %s, because another mount lacks it: the volume begins with the files of an image", quote(m.target))
 	case m.noCopy:
 		v.Mode = "0755"
 	case !slices.ContainsFunc(mounts, (*mount).isWritable):

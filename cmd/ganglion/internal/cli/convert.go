@@ -35,7 +35,6 @@ func printAsHCL(c *cli, cmd *cobra.Command, write func(l load.Loader, out io.Wri
 	var source sourceFlags
 	source.addTo(cmd)
 	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
-	cmd.Flags().BoolVar(&source.earlier, "earlier", false, "print the apps as earlier releases did: named after the services, on the host's network")
 
 	cmd.RunE = func(_ *cobra.Command, words []string) error {
 		path, err := source.firstPath(cmd.Name(), words)

@@ -211,44 +211,6 @@ func TestApplyAcceptsComposeOptions(t *testing.T) {
 	})
 }
 
-// applyAsEarlier declares a project as earlier releases did: in their form, and in no set.
-func applyAsEarlier(t *testing.T, m *virtual.Mesh, dir, set string) {
-	t.Helper()
-	mesh := client.New(hidden.With(client.Config{}, m.Up()[0].Client))
-	d, err := mesh.LoadWith(t.Context(), dir, client.LoadOptions{Project: client.ProjectOptions{Form: client.FormEarlier}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	expect(t, m, 0, "", mustJSON(t, d.Intents), "apply - --set="+set)
-}
-
-func TestApplyAdoptsOrConvertsComposeAppsOfAnEarlierRelease(t *testing.T) {
-	projectMesh(t, virtual.Config{Hosts: 1, Seed: 4, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
-		shop, wiki := composeDir(t, "shop", dbOf("shop")+dataVolume), composeDir(t, "wiki", dbOf("wiki")+dataVolume)
-		applyAsEarlier(t, m, shop, "")
-		before := m.History().Running("db")
-		expect(t, m, 1, "add --earlier: it replaces them and runs on their data. If not, add --new", "", "apply "+wiki)
-		expect(t, m, 1, "add --earlier: it replaces them and runs on their data. If not, add --new", "", "apply "+shop)
-		expect(t, m, 0, "now belong to project shop: db", "", "apply --earlier "+shop)
-		if now := m.History().Running("db"); fmt.Sprint(now) != fmt.Sprint(before) {
-			t.Errorf("db ran as %v, and runs as %v", before, now)
-		}
-		expect(t, m, 1, "app db belongs to the set shop", "", "apply --earlier "+wiki)
-		expect(t, m, 0, "", "", "apply "+wiki)
-		expect(t, m, 1, "cannot go back", "", "apply --earlier "+wiki)
-		expect(t, m, 0, "", "", "apply -p test "+shop)
-		expect(t, m, 0, "keeps the names, volumes and ports", "", "apply "+composeDir(t, "shop", dbOf("other")+dataVolume))
-		expect(t, m, 0, `"own"`, "", "apply --convert "+shop)
-		expect(t, m, 0, "nothing to change", "", "apply "+shop)
-		wantApps(t, m, "shop/db test/test-db wiki/wiki-db")
-
-		blog := composeDir(t, "blog", service("blog", ""))
-		expect(t, m, 1, "leave out --convert", "", "apply --convert "+blog)
-		applyAsEarlier(t, m, blog, "prod")
-		expect(t, m, 0, "nothing to change", "", "apply --set prod "+blog)
-	})
-}
-
 func TestComposeProjectLeavesASimilarAppFromHCLAlone(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 4, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		const web = `app "web" {

@@ -15,8 +15,7 @@ import (
 // sourceFlags are the flags that control how the declarations in a command's PATH argument are read.
 type sourceFlags struct {
 	client.LoadOptions
-	files                  []string
-	earlier, anew, convert bool
+	files []string
 }
 
 // addTo adds the flags of all commands that read a Compose project.
@@ -37,9 +36,7 @@ func (s *sourceFlags) addApplyFlags(cmd *cobra.Command) {
 	f.BoolVar(&s.Take, "take", false, "agree to replace declarations of another set, and to move them to this one")
 	f.StringSliceVar(&s.Pull, "pull", nil, "ask the registry only for the images of these services or apps: NAME,NAME; or always, missing or never for all")
 	s.addCopyDataFlag(cmd)
-	f.BoolVar(&s.earlier, "earlier", false, "apps with the names of the Compose services are this project's, from an earlier release")
-	f.BoolVar(&s.anew, "new", false, "apps with the names of the Compose services are not this project's; run it beside them")
-	f.BoolVar(&s.convert, "convert", false, "give a Compose project of an earlier release its own network, files and secrets; names and volumes stay")
+	f.BoolVar(&s.Project.Convert, "convert", false, "take over the apps of a Compose project in the form of release 0.2; names and volumes stay")
 }
 
 func (s *sourceFlags) addCopyDataFlag(cmd *cobra.Command) {
@@ -57,17 +54,6 @@ func (s *sourceFlags) requirePath(cmd *cobra.Command, words []string) error {
 // firstPath checks the flags, and returns the first of the given paths, or "" if there is none. It stores the other paths
 // in the load options.
 func (s *sourceFlags) firstPath(operation string, words []string) (string, error) {
-	switch {
-	case s.earlier && s.anew, s.convert && (s.earlier || s.anew):
-		return "", usagef("%s: give only one of --earlier, --new and --convert", operation)
-	case s.earlier:
-		s.Project.Form = client.FormEarlier
-	case s.anew:
-		s.Project.Form = client.FormNew
-	case s.convert:
-		s.Project.Form = client.FormConvert
-	}
-
 	if s.Set != "" {
 		if err := checkProjectName(operation+": set", s.Set); err != nil {
 			return "", err
@@ -88,7 +74,7 @@ func (s *sourceFlags) firstPath(operation string, words []string) (string, error
 // checkLiveProgramFlags refuses the flags that a live program does not take.
 func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 	p := s.Project
-	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
+	if s.Take || p.CopyData || p.Name != "" || p.Convert || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
 		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", operation)
 	}
 	return nil

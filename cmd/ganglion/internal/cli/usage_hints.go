@@ -78,6 +78,12 @@ func flagAlternativeHint(cmd *cobra.Command, flag string, words []string) string
 		return "ganglion logs prints all starts; --runs lists the runs, and --run 2 prints the one before the latest"
 	case command == "freeze" && (flag == "until" || flag == "duration" || flag == "timeout"):
 		return "use ganglion freeze --for 2h"
+	case flag == "earlier" && (command == "apply" || command == "plan"):
+		return "the Compose form of release 0.2 is gone; write --convert in its place. The apps keep their names and volumes, and restart once"
+	case flag == "earlier" && (command == "compose" || command == "convert"):
+		return "the Compose form of release 0.2 is gone; leave the flag out, or print a deployed app with ganglion show APP"
+	case flag == "new" && (command == "apply" || command == "plan"):
+		return "leave it out; a project takes no app outside its set without --convert"
 	case flag == "replicas" || flag == "count":
 		return "use ganglion scale APP N, or set count in the file"
 	case flag == "all" && slices.Contains([]string{"stop", "start", "restart", "delete", "logs"}, command):
