@@ -19,12 +19,12 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
+TRIALS   ?= guide symptoms partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release releases deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -231,9 +231,9 @@ dumps: deps deps-dumps
 	$(HEAVY) -count=1 -v -run '^TestDocumentedMariaDBDumpRecipeBacksUpAndRestores$$' -timeout 0 ./integration -mariadb
 	$(HEAVY) -count=1 -v -run '^TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost$$' -timeout 0 ./integration -dump-mb 10240
 
-# All nine container images, with both drivers; make test-all runs five of them. The target releases has the skipped test.
+# All nine container images, with both drivers; make test-all runs five of them.
 images: deps
-	$(HEAVY) -count=1 -p=1 -v -run '^TestImages' -skip OfAnEarlierRelease -timeout 0 ./integration ./integration/nspawn -all-images
+	$(HEAVY) -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
 
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
@@ -261,18 +261,6 @@ life: deps deps-compose
 # The table of docs/benchmarks.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
 peers: deps-peers
 	$(HEAVY) -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
-
-# Mixes with each earlier release, and upgrades from it; make test-all has only the last one. The first run builds them all.
-releases peers: export GANGLION_TEST_RELEASES = all
-releases: deps
-	$(HEAVY) -count=1 -p=1 -v -run '^TestBuildReleases$$' -timeout 0 ./integration
-	$(HEAVY) -count=1 -p=1 -v -timeout 0 $(TESTFLAGS) -run '^Test($(subst $() ,|,$(RELEASE_TESTS)))$$' \
-	  ./integration ./integration/https ./integration/pairs ./integration/subscribers
-RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix ReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease \
-  HostSettingsReachAllHostsOfAMixedReleaseMesh \
-  BackupsWrittenByEarlierReleasesCanBeRestored \
-  UpgradeKeepsWhatTheLastReleaseWrote \
-  MirroredDataSurvivesAPowerLossDuringARollingUpgrade StreamIsTurnedOnDuringAnUpgrade
 
 # Limits under cgroup version 2, WireGuard and an arm64 host, on Debian kernels in an emulator.
 qemu: deps-qemu

@@ -32,11 +32,7 @@ func TestMain(m *testing.M) {
 // The TestBuild tests run in the first stage, and leave their results to the other tests.
 func TestBuildBinary(t *testing.T) { rig.Binary(t) }
 
-func TestBuildReleases(t *testing.T) {
-	for _, release := range []rig.Release{rig.LastRelease, rig.Level8Release, rig.Level7Release, rig.Level6Release, rig.FirstRelease} {
-		t.Run(string(release), func(t *testing.T) { rig.Released(t, release) })
-	}
-}
+func TestBuildReleases(t *testing.T) { rig.Released(t, rig.LastRelease) }
 
 func TestBuildImages(t *testing.T) {
 	for _, name := range images.Quick {

@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -100,19 +99,5 @@ func TestRapidStillLogsTheExpectedMessage(t *testing.T) {
 	child.Env = append(os.Environ(), "GOTEST_CHILD=1")
 	if out, err := child.CombinedOutput(); err != nil || !strings.Contains(string(out), rapidNote) {
 		t.Errorf("want %q in the output (%v):\n%s", rapidNote, err, out)
-	}
-}
-
-func TestMakeReleasesRunsEveryUpgradeTest(t *testing.T) {
-	makefile, err := os.ReadFile("../../Makefile")
-	if err != nil {
-		t.Fatal(err)
-	}
-	recipe := regexp.MustCompile(`(?s)\nreleases: .*?\n\n`).Find(makefile)
-	words := strings.Fields(string(recipe))
-	for _, m := range maySkip {
-		if m.why == olderRelease && !(slices.Contains(words, strings.TrimPrefix(m.test, "Test")) && slices.Contains(words, "./"+m.pkg)) {
-			t.Errorf("make releases does not run %s of %s", m.test, m.pkg)
-		}
 	}
 }

@@ -4,11 +4,7 @@ import (
 	"strings"
 )
 
-const (
-	noHistory = "needs the history of the repository: an archive of the source has none"
-	// A test for which this is the reason has to be in the target releases of the Makefile.
-	olderRelease = "needs a release before the last one, in whole or in part: make releases runs it"
-)
+const noHistory = "needs the history of the repository: an archive of the source has none"
 
 // maySkip are the tests that no one machine can run all of, by package and the
 // beginning of their names.
@@ -70,17 +66,16 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/sites", "", "takes minutes: make sites runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshotsOfTheDashboardAreGenerated", "writes into the docs: make screenshots runs it"},
-	{"integration", "TestBuildReleases", olderRelease},
-	{"integration", "TestHostsOfTwoReleasesMix", olderRelease},
-	{"integration", "TestBackupsWrittenByEarlierReleasesCanBeRestored", olderRelease},
-	{"integration", "TestHostSettingsReachAllHostsOfAMixedReleaseMesh", olderRelease},
-	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", olderRelease},
-	{"integration/subscribers", "TestBuildReleases", olderRelease},
-	{"integration/pairs", "TestBuildReleases", olderRelease},
-	{"integration/pairs", "TestMirroredDataSurvivesAPowerLossDuringARollingUpgrade", olderRelease},
-	{"integration/https", "TestBuildReleases", olderRelease},
-	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", olderRelease},
-	{"integration", "TestReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease", olderRelease},
+	{"integration", "TestBuildReleases", noHistory},
+	{"integration", "TestHostsOfTwoReleasesMix", noHistory},
+	{"integration", "TestReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy", noHistory},
+	{"integration", "TestBackupsWrittenByEarlierReleasesCanBeRestored", noHistory},
+	{"integration", "TestHostSettingsReachAllHostsOfAMixedReleaseMesh", noHistory},
+	{"integration/pairs", "TestBuildReleases", noHistory},
+	{"integration/pairs", "TestMirroredDataSurvivesAPowerLossDuringARollingUpgrade", noHistory},
+	{"integration/https", "TestBuildReleases", noHistory},
+	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", noHistory},
+	{"integration", "TestReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease", noHistory},
 	{"integration/repository", "TestCommitsOfReleasesAndFormatsAreInTheHistory", noHistory},
 }
 

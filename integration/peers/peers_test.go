@@ -21,7 +21,7 @@ var (
 
 // baseline is the release that no row may fall behind. It does not move with rig.LastRelease,
 // so that small losses cannot add up.
-const baseline = rig.Level7Release
+const baseline rig.Release = "0715f4f" // 0.3
 
 // order is the policy of an update. Swarm and Nomad stop first by default, so they ignore it.
 type order int
