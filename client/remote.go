@@ -106,7 +106,7 @@ func loginUpdater(l login.Login) func(string, []api.Host) []failover.Host {
 	return func(addr string, listed []api.Host) []failover.Host {
 		var hosts []login.Host
 		if listed != nil {
-			hosts = failover.SelectFailoverHosts(listed, l.Hosts, addr)
+			hosts = failover.SelectFailoverHosts(listed, l.Hosts)
 			l.Hosts = hosts
 		}
 		_ = l.SaveKnownHosts(addr, hosts) // optional: the home directory may be read-only

@@ -314,14 +314,13 @@ func TestFailoverListPutsVotersFirstAndOmitsWorkersAndRemovedHosts(t *testing.T)
 	listed := []api.Host{
 		{Name: "a-off", Status: "failed"},
 		{Name: "b", Status: "alive", Addr: "10.0.0.2", MeshAddr: "10.0.0.2:1"},
-		{Name: "earlier", Status: "alive", Addr: "fd00::3"},
 		{Name: "unknown", Status: "failed"},
 		{Name: "voter", Role: "voter", Status: "alive", Addr: "10.0.0.4", MeshAddr: "10.0.0.4:1"},
 		{Name: "worker", Worker: true, Status: "alive", Addr: "10.0.0.5", MeshAddr: "10.0.0.5:1"},
 	}
 	known := []login.Host{{Name: "a-off", Addr: "10.0.0.1:1"}, {Name: "removed", Addr: "10.0.0.9:1"}, {Name: "b", Addr: "10.9.9.9:1"}}
-	want := []login.Host{{Name: "voter", Addr: "10.0.0.4:1"}, {Name: "b", Addr: "10.0.0.2:1"}, {Name: "earlier", Addr: "[fd00::3]:7947"}, known[0]}
-	if got := SelectFailoverHosts(listed, known, "gate:7947"); !slices.Equal(got, want) {
+	want := []login.Host{{Name: "voter", Addr: "10.0.0.4:1"}, {Name: "b", Addr: "10.0.0.2:1"}, known[0]}
+	if got := SelectFailoverHosts(listed, known); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -2,7 +2,6 @@ package failover
 
 import (
 	"cmp"
-	"net"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -10,9 +9,8 @@ import (
 )
 
 // SelectFailoverHosts picks, from the mesh's current host list, the hosts that a login should save for failover. Voters come first, then
-// other live hosts, then the rest. If an address is incomplete, it is filled in from the previously saved hosts, or with the
-// port of the host that answered.
-func SelectFailoverHosts(current []api.Host, saved []login.Host, responderAddr string) []login.Host {
+// other live hosts, then the rest. A host without an address keeps its saved one.
+func SelectFailoverHosts(current []api.Host, saved []login.Host) []login.Host {
 	rank := func(h api.Host) int {
 		switch {
 		case h.Role == "leader", h.Role == "voter":
@@ -24,14 +22,11 @@ func SelectFailoverHosts(current []api.Host, saved []login.Host, responderAddr s
 	}
 	current = slices.SortedFunc(slices.Values(current), func(a, b api.Host) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
 
-	_, port, _ := net.SplitHostPort(responderAddr)
 	hosts := []login.Host{}
 	for _, h := range current {
 		addr := h.MeshAddr
-		if i := slices.IndexFunc(saved, func(k login.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
+		if i := slices.IndexFunc(saved, func(k login.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 {
 			addr = saved[i].Addr // keep the stored address, because gossip forgets a host that is off
-		} else if addr == "" { // a leader of an earlier release gives only the gossip address
-			addr = net.JoinHostPort(h.Addr, port)
 		}
 		taken := slices.ContainsFunc(hosts, func(k login.Host) bool { return k.Addr == addr })
 		if !h.Worker && !taken && login.CheckAddr(addr) == nil {

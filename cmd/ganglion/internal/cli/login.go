@@ -267,7 +267,7 @@ func (l *loginCmd) fetchLoginDetails(ctx context.Context, identity *tls.Config, 
 		return res, err
 	}
 	hosts, err := mesh.Hosts(ctx)
-	res.Mesh, res.Hosts = v.Mesh, failover.SelectFailoverHosts(hosts, l.entry.Hosts, l.addr)
+	res.Mesh, res.Hosts = v.Mesh, failover.SelectFailoverHosts(hosts, l.entry.Hosts)
 	return res, err
 }
 
