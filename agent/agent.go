@@ -1,11 +1,17 @@
-// Package agent runs a ganglion host. It wires gossip, consensus, events, trust and the drivers together, and serves the
-// API. It runs the copies that are assigned to this host, and the leader's loop while this host leads.
+// Package agent runs a ganglion host within a Go program:
 //
-// An agent is embeddable. New acquires its resources and starts no goroutine. Run blocks until its context ends, and has
-// joined all goroutines when it returns. Copies keep running after the agent has ended.
+//	func main() {
+//		agent.RunHelper()
+//		a, err := agent.New(agent.Config{Init: true, Ports: agent.DefaultPorts()})
+//		err = a.Run(ctx)
+//	}
 //
-// A program that embeds an agent must call [RunHelper] first in main, because the agent re-executes the program to start its
-// helper processes. Singleton apps need such a helper and cannot run without it.
+// Call [RunHelper] first in main, because the agent executes the program again to start its helper processes. [New] acquires
+// the agent's resources and starts no goroutine. [Agent.Run] blocks until its context ends, and has joined all goroutines
+// when it returns. Copies keep running after the agent has ended.
+//
+// The agent wires gossip, consensus, events, trust and the drivers together, and serves the API. It runs the copies that
+// are assigned to this host, and the leader's loop while this host leads.
 package agent
 
 import (

@@ -1,11 +1,17 @@
-// Package client deploys to a ganglion mesh and observes it. The ganglion command and the
-// dashboard make the same calls.
+// Package client deploys to a ganglion mesh and observes it. [Connect] returns a [Client]:
 //
-// [Connect] returns a [Client]. [Client.Load] reads a [Declaration], [Client.Plan] previews it,
-// and [Client.Apply] packs, pushes and commits it. Each call that changes what runs returns a
-// [Change], whose Wait ends when the hosts have carried the change out, or with a [ChangeError].
+//	mesh, err := client.Connect(ctx, client.Config{})
+//	declared, err := mesh.Load(ctx, "web.hcl")
+//	change, err := mesh.Apply(ctx, declared)
+//	result, err := change.Wait(ctx, 0)
+//
+// [Client.Load] reads a [Declaration], [Client.Plan] previews it, and [Client.Apply] packs, pushes and commits it. Each call
+// that changes what runs returns a [Change], whose Wait ends when the hosts have carried the change out, or with a
+// [ChangeError]. [Client.Status], [Client.Watch], [Client.Logs], [Client.Events] and [Client.Troubles] observe the mesh.
 //
 // [api.CodeOf] classifies all other errors. Invalid input has the code [api.CodeInvalid].
+//
+// docs/go.md lists the calls that stay compatible. The others serve the ganglion command, and may change in any release.
 package client
 
 import (

@@ -78,8 +78,8 @@ func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState
 }
 
 // Snapshot returns the state of the mesh, without its keys.
-func (c *Client) Snapshot(ctx context.Context) (wire.Snapshot, error) {
-	return get[wire.Snapshot](ctx, c, "/v1/snapshot", nil)
+func (c *Client) Snapshot(ctx context.Context) (api.Snapshot, error) {
+	return get[api.Snapshot](ctx, c, "/v1/snapshot", nil)
 }
 
 // RestoreOptions are the options of Restore.

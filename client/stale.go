@@ -74,6 +74,6 @@ func (s *Stale) Declared(ctx context.Context, which Selection) (intent.Intents, 
 
 // Snapshot returns the state of the mesh like Client.Snapshot, but also answers when the mesh has no leader. It fails if no
 // reachable host has that state.
-func (s *Stale) Snapshot(ctx context.Context) (wire.Snapshot, error) {
-	return getStale[wire.Snapshot](ctx, s, "/v1/snapshot", url.Values{})
+func (s *Stale) Snapshot(ctx context.Context) (api.Snapshot, error) {
+	return getStale[api.Snapshot](ctx, s, "/v1/snapshot", url.Values{})
 }

@@ -1,9 +1,10 @@
-// Package api defines the agent's HTTP API, used by clients and between agents: requests
-// and answers as Go structs, errors, and a client. It contains none of the agent's
-// implementation.
+// Package api has the requests, answers and errors of the agent's HTTP API as Go types. Package client makes the calls.
 //
-// All paths begin with /v1. Bodies are JSON; streams are NDJSON, one value a line. Every
-// agent serves every public path, and forwards requests that need the leader.
+// [CodeOf] returns the [Code] of an error, which says whether the request has changed anything. [Mesh], [Host], [Trouble]
+// and [ApplyResponse] are the most common answers. The status of an app is in package consensus/topology.
+//
+// docs/api.md lists the routes. All paths begin with /v1. Bodies are JSON; streams are NDJSON, one value a line. Every agent
+// serves every public path, and forwards requests that need the leader.
 package api
 
 import (

@@ -1,5 +1,5 @@
 // Package topology has the types in which the API describes what runs where.
 //
-// [AppStatus] is the state of an app, with a [CopyStatus] for each copy. [Preview] is the result of a plan. Package client
-// returns both.
+// Client.Status of package client returns an [AppStatus]: the [AppState] of an app, and a [CopyStatus] with the [CopyState]
+// of each copy. Client.Plan returns a [Preview].
 package topology

@@ -6,12 +6,6 @@ import "github.com/ganglion-mesh/ganglion/consensus/state"
 // much again for its placements, secrets and records of data.
 const MaxRestore = 2 * state.MaxDeclaredBytes
 
-// Snapshot is the answer of GET /v1/snapshot: the mesh at one instant, without
-// its keys and tokens.
-type Snapshot struct {
-	Data []byte `json:"data"` // the encoded snapshot, which state.ReadBackup decodes
-}
-
 // Keys is the answer of GET /v1/snapshot/keys. Only voters have the keys, and they give
 // them only to local root and operators. The keys allow adding hosts to the mesh.
 type Keys struct {

@@ -196,7 +196,7 @@ func (a *leaderlessAPI) getSnapshot(_ *http.Request, st *state.State) (any, erro
 	b := state.Backup{State: st.WithoutSecrets(), Seen: seen, Voters: votersOf(a.router.Servers()), Saved: time.Now(), By: a.host.Version().Version}
 	var file bytes.Buffer
 	err := b.Write(&file)
-	return wire.Snapshot{Data: file.Bytes()}, err
+	return api.Snapshot{Data: file.Bytes()}, err
 }
 
 func (a *leaderlessAPI) noStateError(operation string) error {

@@ -33,7 +33,7 @@ func (ma *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 	if err := b.Write(&file); err != nil {
 		return nil, err
 	}
-	return wire.Snapshot{Data: file.Bytes()}, nil
+	return api.Snapshot{Data: file.Bytes()}, nil
 }
 
 func (ma *meshAPI) snapshot(ctx context.Context) (state.Backup, error) {

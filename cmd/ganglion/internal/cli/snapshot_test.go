@@ -75,7 +75,7 @@ func TestSnapshotSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFakeAgent(t)
-	f.answer("GET /v1/snapshot", wire.Snapshot{Data: backupBytes(t, bare)})
+	f.answer("GET /v1/snapshot", api.Snapshot{Data: backupBytes(t, bare)})
 	f.answers("GET /v1/snapshot/keys", wire.Keys{Keys: b.State.Trust()}, api.Errorf(api.CodeRejected, "h4 is no voter"))
 
 	got := f.run("snapshot", "save", path)
@@ -111,7 +111,7 @@ func TestSnapshotSave(t *testing.T) {
 		t.Errorf("into nowhere: %+v", got)
 	}
 	damaged := newFakeAgent(t)
-	damaged.answer("GET /v1/snapshot", wire.Snapshot{Data: backupBytes(t, bare)[:99]})
+	damaged.answer("GET /v1/snapshot", api.Snapshot{Data: backupBytes(t, bare)[:99]})
 	if got = damaged.run("snapshot", "save", path+"2"); got.code != 1 {
 		t.Errorf("a damaged answer: %+v", got)
 	}
