@@ -93,7 +93,7 @@ func TestRepositoryCheckPrunesOldBackups(t *testing.T) {
 	setPassword(t, c, repo.Password)
 	awaitChores(t, c, "")
 
-	if chore, err := c.CheckBackupTarget(t.Context(), "nas"); err != nil || chore.Why != "" || chore.Successes != 2 {
+	if chore, err := c.CheckBackupTarget(t.Context(), "nas", api.CheckRequest{}); err != nil || chore.Why != "" || chore.Successes != 2 {
 		t.Fatalf("check: %+v, %v", chore, err)
 	}
 	list, err := c.Backups(t.Context(), api.BackupQuery{})
@@ -110,7 +110,7 @@ func TestRepositoryCheckPrunesOldBackups(t *testing.T) {
 	if err := os.Remove(filepath.Join(repo.Location, "config")); err != nil {
 		t.Fatal(err)
 	}
-	if chore, err := c.CheckBackupTarget(t.Context(), "nas"); err != nil || !strings.Contains(chore.Why, "there is no repository") {
+	if chore, err := c.CheckBackupTarget(t.Context(), "nas", api.CheckRequest{}); err != nil || !strings.Contains(chore.Why, "there is no repository") {
 		t.Errorf("check without a repository: %+v, %v", chore, err)
 	}
 }

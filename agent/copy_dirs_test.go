@@ -172,7 +172,7 @@ func (h *host) bringBack(t *testing.T, from, app string) {
 	if line == nil {
 		t.Fatal("docs/data.md has no such line")
 	}
-	if err := client.New(hidden.With(client.Config{}, h.Client)).CopyTo(t.Context(), from+line[1], app, line[2]); err != nil {
+	if err := client.New(hidden.With(client.Config{}, h.Client)).CopyTo(t.Context(), from+line[1], app, line[2], client.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }

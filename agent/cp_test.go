@@ -41,26 +41,30 @@ func TestCpThroughAnotherHost(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := c.CopyTo(t.Context(), seed, "db", "data/"); err != nil {
+	if err := c.CopyTo(t.Context(), seed, "db", "data/", client.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if got := h.exec(t, "db", "", "", shell(`cd $STATE_DIR/seed && printf end >>large && ln -s / out`)); got != (execResult{}) {
 		t.Fatalf("the copy cannot write its files: %+v", got)
 	}
-	if err := c.CopyFrom(t.Context(), "db/0", "data/seed/large", back); err != nil {
+	if err := c.CopyFrom(t.Context(), "db/0", "data/seed/large", back, client.CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(back + "/large"); !bytes.Equal(got, append(large, "end"...)) {
 		t.Errorf("%d other bytes came back, %v", len(got), err)
 	}
 	// The refusal arrives while the client still sends.
-	if err := c.CopyTo(t.Context(), seed, "db", "data/seed/out"+back); err == nil || !strings.Contains(err.Error(), "escapes") {
+	if err := c.CopyTo(t.Context(), seed, "db", "data/seed/out"+back, client.CopyOptions{}); err == nil || !strings.Contains(err.Error(), "escapes") {
 		t.Errorf("through a link out of the volume: %v", err)
 	}
 
 	for dir, interrupted := range map[string]func(context.Context) error{
-		volume: func(ctx context.Context) error { return c.CopyTo(ctx, seed+"/large", "db", "data/half") },
-		back:   func(ctx context.Context) error { return c.CopyFrom(ctx, "db", "data/seed/large", back+"/half") },
+		volume: func(ctx context.Context) error {
+			return c.CopyTo(ctx, seed+"/large", "db", "data/half", client.CopyOptions{})
+		},
+		back: func(ctx context.Context) error {
+			return c.CopyFrom(ctx, "db", "data/seed/large", back+"/half", client.CopyOptions{})
+		},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		onProgress = cancel

@@ -85,17 +85,11 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 	return newChange(c, resp, err, rolloutCondition(resp.Versions, 2*time.Minute))
 }
 
-// Rollback returns an app to a version from its history. An empty version means the last one that rolled out successfully.
+// Rollback returns an app to a version from its history. An empty req.To means the last one that rolled out successfully.
 // Waiting for the change succeeds even if some copies cannot be scheduled. The rollback is refused if that version declares
 // its volumes differently, so that the app would lose access to existing files. The error is then an *api.Error, which lists
-// those volumes in the field Parted.
-func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
-	return c.RollbackWith(ctx, app, api.RollbackRequest{To: version})
-}
-
-// RollbackWith is like Rollback, but takes options. An older version may declare its volumes differently, which can cut the
-// app off from its files. Set req.PartVolumes to roll back anyway.
-func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
+// those volumes in the field Parted. Set req.PartVolumes to roll back anyway.
+func (c *Client) Rollback(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
 	resp, err := postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), req)
 	c.warnOfPartedVolumes(resp.Parted)
 	return newChange(c, resp, err, rollbackCondition(resp))

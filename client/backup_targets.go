@@ -20,12 +20,6 @@ func (c *Client) Backups(ctx context.Context, q api.BackupQuery) (api.Backups, e
 	return get[api.Backups](ctx, c, "/v1/backups", queryOf("target", q.Target, "of", q.Of, "mesh", q.Mesh))
 }
 
-// CheckBackupTarget makes the leader check a backup target's repository and remove old backups, and waits until that is
-// done. A failure is described in the result's Why field. The check continues if ctx ends.
-func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	return c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", struct{}{})
-}
-
 // TargetCheck is the result of a maintenance run on a backup target, which verifies the repository and prunes old backups.
 // The report says how much was read and pruned.
 type TargetCheck struct {
@@ -33,8 +27,9 @@ type TargetCheck struct {
 	api.CheckReport
 }
 
-// RunBackupCheck is CheckBackupTarget with options and a report.
-func (c *Client) RunBackupCheck(ctx context.Context, name string, req api.CheckRequest) (done TargetCheck, err error) {
+// CheckBackupTarget makes the leader check a backup target's repository and remove old backups, and waits until that is
+// done. A failure is described in the result's Why field. The check continues if ctx ends.
+func (c *Client) CheckBackupTarget(ctx context.Context, name string, req api.CheckRequest) (done TargetCheck, err error) {
 	if done.BackupChore, err = c.runBackupTargetTask(ctx, "check backup target "+name, name, "check", req); err == nil {
 		// The report is optional, so ignore an error.
 		done.CheckReport, _ = get[api.CheckReport](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", nil)

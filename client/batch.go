@@ -90,7 +90,7 @@ func (b *Batch) RollbackSecret(name string, version int) {
 	b.steps = append(b.steps, batchStep{operation: newOperation(api.BatchRollbackSecret, name, api.SecretRollbackRequest{To: version})})
 }
 
-// Rollback adds the operation of Client.RollbackWith.
+// Rollback adds the operation of Client.Rollback.
 func (b *Batch) Rollback(app string, req api.RollbackRequest) *Change[api.RollbackResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchRollback, app, req), rollbackCondition)
 	step.committed = func() { b.client.warnOfPartedVolumes(change.Response.Parted) }

@@ -18,22 +18,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
-// CopyFrom copies the file or directory at path in a copy to the local path dest, by the rules of
-// cp -r. Target is a copy such as "db/0", or an app with one copy. Path begins with the name of a
-// volume, or is the absolute path at which the copy sees the file.
-func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error {
-	return c.CopyFromWith(ctx, target, path, dest, CopyOptions{})
-}
-
-// CopyOptions are the options of CopyFromWith and CopyToWith.
+// CopyOptions are the options of CopyFrom and CopyTo.
 type CopyOptions struct {
 	// Owners keeps the numeric owners, and the setgid and sticky bits of directories. Copying to this machine then needs
 	// root, and copying into a volume needs an app that runs an image.
 	Owners bool
 }
 
-// CopyFromWith is CopyFrom with options.
-func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o CopyOptions) error {
+// CopyFrom copies the file or directory at path in a copy to the local path dest, by the rules of
+// cp -r. Target is a copy such as "db/0", or an app with one copy. Path begins with the name of a
+// volume, or is the absolute path at which the copy sees the file.
+func (c *Client) CopyFrom(ctx context.Context, target, path, dest string, o CopyOptions) error {
 	if o.Owners && os.Geteuid() != 0 {
 		return api.Invalidf("only root can give files their owners; run the command as root")
 	}
@@ -67,12 +62,7 @@ func (c *Client) download(ctx context.Context, target, path, label string, read 
 
 // CopyTo is the reverse of CopyFrom. When it returns nil, the files are on the disk of the copy's
 // host, and belong to the owner of the directory that they were put into.
-func (c *Client) CopyTo(ctx context.Context, source, target, path string) error {
-	return c.CopyToWith(ctx, source, target, path, CopyOptions{})
-}
-
-// CopyToWith is CopyTo with options.
-func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o CopyOptions) error {
+func (c *Client) CopyTo(ctx context.Context, source, target, path string, o CopyOptions) error {
 	if _, err := os.Stat(source); err != nil {
 		return terminalSafeError{err}
 	}

@@ -59,7 +59,7 @@ func (h *history) followAdvice(kind troubles.Kind) {
 		err = h.drain(w[1], api.DrainRequest{MoveData: true}, time.Minute)
 	case w[0] == "rollback" && len(w) == 2:
 		err = h.command(trouble.Command, func(ctx context.Context, c *client.Client) error {
-			change, err := c.Rollback(ctx, w[1], "")
+			change, err := c.Rollback(ctx, w[1], api.RollbackRequest{})
 			return waited(ctx, change, err)
 		})
 	case w[0] == "start" || w[0] == "restart":

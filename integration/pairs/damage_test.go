@@ -114,13 +114,13 @@ func (h *history) snapshots() []restic.Snapshot {
 const otherMesh = "ffff"
 
 // checkTarget runs backup check, and judges what it has removed.
-func (h *history) checkTarget() (chore api.BackupChore, err error) {
+func (h *history) checkTarget() (chore client.TargetCheck, err error) {
 	before := h.snapshots()
 	for _, s := range before {
 		h.lastWritesIn(s)
 	}
 	err = h.command("backup check", func(ctx context.Context, c *client.Client) (err error) {
-		chore, err = c.CheckBackupTarget(ctx, target)
+		chore, err = c.CheckBackupTarget(ctx, target, api.CheckRequest{})
 		return err
 	})
 

@@ -181,7 +181,9 @@ func TestMirrorsMoveOffFullDisks(t *testing.T) {
 func TestCpToAHostThatHasJustDiedEnds(t *testing.T) {
 	scripted(t, shape{kind: plain}, func(h *history, copy string) {
 		home, _, other := h.roles(copy)
-		cp := func(ctx context.Context, c *client.Client) error { return c.CopyTo(ctx, "doc.go", copy, "data") }
+		cp := func(ctx context.Context, c *client.Client) error {
+			return c.CopyTo(ctx, "doc.go", copy, "data", client.CopyOptions{})
+		}
 		must(h.t, h.commandAt(other, time.Minute, "cp", cp))
 		h.powerOff(home)
 		if err := h.commandAt(other, patience, "cp", cp); err == nil || !strings.Contains(err.Error(), "on host "+home) {

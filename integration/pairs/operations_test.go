@@ -59,7 +59,7 @@ var operations = append([]step{
 	}},
 	{1, []string{"POST /v1/cp/{app}"}, func(h *history, on subject) {
 		h.commandAt(h.entry(), on.patience(), "cp doc.go "+on.copy+":data", func(ctx context.Context, c *client.Client) error {
-			err := c.CopyTo(ctx, "doc.go", on.copy, "data")
+			err := c.CopyTo(ctx, "doc.go", on.copy, "data", client.CopyOptions{})
 			if h.hadFault(diskLoss) || h.hadFault(diskRollback) { // a file ends the wait for missing data
 				h.permit(permit{kind: anyData, copy: on.copy}, err)
 			}
@@ -129,7 +129,9 @@ func (h *history) apply(s shape) error {
 
 func (h *history) rollBack(app string) error {
 	h.deploys = append(h.deploys, time.Now())
-	return h.command("rollback "+app, func(ctx context.Context, c *client.Client) error { return errOf(c.Rollback(ctx, app, "")) })
+	return h.command("rollback "+app, func(ctx context.Context, c *client.Client) error {
+		return errOf(c.Rollback(ctx, app, api.RollbackRequest{}))
+	})
 }
 
 func (h *history) restartLocally(host, app string, patience time.Duration) error {

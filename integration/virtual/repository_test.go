@@ -81,6 +81,11 @@ func (n nas) chore(run func(context.Context, string) (api.BackupChore, error), w
 	n.says("the chore", chore.Why, words)
 }
 
+func (n nas) check(ctx context.Context, target string) (api.BackupChore, error) {
+	done, err := n.c.CheckBackupTarget(ctx, target, api.CheckRequest{})
+	return done.BackupChore, err
+}
+
 func (n nas) backUp(words string) {
 	n.t.Helper()
 	n.m.Post("/v1/apps/db/backup", struct{}{}, nil)
@@ -104,7 +109,7 @@ func TestBackupTargetRejectsADifferentRepository(t *testing.T) {
 		const missing = "there is no repository; mount its disk on this host, or begin a new one: ganglion backup init nas"
 		n.backUp(missing)
 		n.list(missing)
-		n.chore(n.c.CheckBackupTarget, missing)
+		n.chore(n.check, missing)
 		troubles, err := n.c.Troubles(t.Context())
 		if n.files("") > 0 || !slices.ContainsFunc(troubles, func(x client.Trouble) bool { return strings.Contains(fmt.Sprint(x), missing) }) {
 			t.Fatalf("%d files in the empty directory; troubles: %+v, %v", n.files(""), troubles, err)
@@ -116,13 +121,13 @@ func TestBackupTargetRejectsADifferentRepository(t *testing.T) {
 		mount()
 		before := n.files("snapshots")
 		n.list("it is another repository")
-		n.chore(n.c.CheckBackupTarget, "it is another repository")
+		n.chore(n.check, "it is another repository")
 		n.chore(n.c.InitBackupTarget, "")
 		n.await(time.Minute, "a backup into the first repository", func(d topology.CopyData) bool { return d.Backup.Why == "" && n.files("snapshots") == before+1 })
 
 		n.spec.AppendOnly = true
 		n.declare()
-		if n.chore(n.c.CheckBackupTarget, ""); n.files("snapshots") != before+1 {
+		if n.chore(n.check, ""); n.files("snapshots") != before+1 {
 			t.Errorf("%d of %d backups are left in an append-only target", n.files("snapshots"), before+1)
 		}
 	})

@@ -48,7 +48,7 @@ func checkBackupTargets(ctx context.Context, c *cli, names []string, req api.Che
 
 	for _, name := range names {
 		c.showProgress("checking " + name)
-		done, err := c.mesh().RunBackupCheck(ctx, name, req)
+		done, err := c.mesh().CheckBackupTarget(ctx, name, req)
 		c.showProgress("")
 		if err != nil {
 			return err

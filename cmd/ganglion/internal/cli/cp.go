@@ -61,9 +61,9 @@ func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOp
 		return err
 	}
 	if out {
-		err = c.mesh().CopyFromWith(ctx, t.String(), path, local, o)
+		err = c.mesh().CopyFrom(ctx, t.String(), path, local, o)
 	} else {
-		err = c.mesh().CopyToWith(ctx, local, t.String(), path, o)
+		err = c.mesh().CopyTo(ctx, local, t.String(), path, o)
 	}
 
 	switch {
