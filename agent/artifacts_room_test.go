@@ -18,7 +18,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // TestEarlierPackagesAreEvictedForSpace releases versions of 2 MiB on a disk that holds five of them, packed
@@ -64,7 +63,7 @@ func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 	// expect takes a letter for each version: u for packed and unpacked, p for packed, - for gone.
 	expect := func(want string) {
 		t.Helper()
-		var list []peerapi.LocalArtifact
+		var list []api.LocalArtifact
 		if err := h.Get(t.Context(), "/v1/local/artifacts", nil, &list); err != nil {
 			t.Fatal(err)
 		}

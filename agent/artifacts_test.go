@@ -16,7 +16,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // makePackage packs files as apply does.
@@ -76,7 +75,7 @@ func TestVotersReplicatePackagesOfMirroredApps(t *testing.T) {
 	}
 	for _, h := range hosts {
 		waittest.Until(t, h.cfg.Name+" has all packages", func() bool {
-			var list []peerapi.LocalArtifact
+			var list []api.LocalArtifact
 			return h.Get(t.Context(), "/v1/local/artifacts", nil, &list) == nil && len(list) == apps
 		})
 	}

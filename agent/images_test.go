@@ -21,7 +21,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
 // layerWith returns a layer with executable files that all hold the account of the user app.
@@ -113,7 +112,7 @@ func imageNames(t *testing.T, leader, h *host) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	waittest.For(t, "the voter keeps the image and its layer", func() error {
-		var list []peerapi.LocalArtifact
+		var list []api.LocalArtifact
 		err := leader.Get(t.Context(), "/v1/local/artifacts", nil, &list)
 		if err == nil && (len(list) != 2 || !list[0].Pinned || !list[1].Pinned) {
 			err = fmt.Errorf("%+v", list)

@@ -139,9 +139,6 @@ func (r Read) String() string {
 	return text
 }
 
-// Validate returns the problems of r, or nil.
-func (r Read) Validate() error { return CheckReads([]Read{r}) }
-
 // CheckReads validates a list for Output.Reads: the pieces of mesh state that an output depends on.
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 

@@ -29,3 +29,12 @@ type ArtifactPruned struct {
 	Freed int64  `json:"freed"`           // disk space freed, in bytes
 	Error string `json:"error,omitempty"` // error that kept the host from removing some of the unused packages
 }
+
+// LocalArtifact is one line of GET /v1/local/artifacts: a package on one host.
+type LocalArtifact struct {
+	Digest   string `json:"digest"`
+	Name     string `json:"name"`
+	Size     int64  `json:"size"`     // bytes of the package; 0 if only the unpacked files are left
+	Unpacked int64  `json:"unpacked"` // bytes of the unpacked files
+	Pinned   bool   `json:"pinned"`   // a copy, or an app version in the history, needs the package
+}

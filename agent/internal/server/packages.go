@@ -191,7 +191,7 @@ func (pa *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	if !pa.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
 		for host, list := range pa.packagesByHost(r.Context()) {
 			m, _ := gossip.Find(pa.pool.Members(), host)
-			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l peerapi.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
+			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
 				err := pa.connections.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
@@ -232,9 +232,9 @@ func (pa *packagesAPI) getLocalArtifact(r *http.Request, _ []byte) (any, error) 
 
 // getLocalArtifacts lists the packages on this host.
 func (pa *packagesAPI) getLocalArtifacts(*http.Request, []byte) (any, error) {
-	out := []peerapi.LocalArtifact{}
+	out := []api.LocalArtifact{}
 	for _, i := range pa.artifacts.List() {
-		out = append(out, peerapi.LocalArtifact{
+		out = append(out, api.LocalArtifact{
 			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: pa.packages.Pinned(i.Digest),
 		})
 	}

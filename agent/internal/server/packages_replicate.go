@@ -236,18 +236,18 @@ func (pa *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 }
 
 // packagesByHost asks all hosts for their packages, and omits hosts that do not answer.
-func (pa *packagesAPI) packagesByHost(ctx context.Context) map[string][]peerapi.LocalArtifact {
+func (pa *packagesAPI) packagesByHost(ctx context.Context) map[string][]api.LocalArtifact {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	out := map[string][]peerapi.LocalArtifact{}
+	out := map[string][]api.LocalArtifact{}
 	for _, h := range pa.pool.Members() {
 		if h.Status != gossip.StatusAlive {
 			continue
 		}
 		asking.Go(func() {
-			var list []peerapi.LocalArtifact
+			var list []api.LocalArtifact
 			if err := pa.connections.ClientForMember(h).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
 				pa.log.Debug("list packages", "host", h.Name, "error", err)
 				return
@@ -303,7 +303,7 @@ func (pa *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) 
 	var hosts []string
 	var failed []error
 	for host, list := range pa.packagesByHost(ctx) {
-		if !slices.ContainsFunc(list, func(l peerapi.LocalArtifact) bool { return l.Digest == string(d) }) {
+		if !slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) }) {
 			continue
 		}
 		m, _ := gossip.Find(pa.pool.Members(), host)
