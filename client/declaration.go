@@ -95,7 +95,7 @@ func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Declaration, error) {
 	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
 	unchecked := api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", path)
-	l.Set, l.Project = o.Set, o.Project
+	l.Set, l.Project = o.Set, load.ProjectOptions(o.Project)
 	l.Mesh = func(ctx context.Context) (mesh *load.DeployedState, _ error) {
 		switch {
 		case o.From != nil:

@@ -11,7 +11,26 @@ import (
 )
 
 // ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
-type ProjectOptions = load.ProjectOptions
+type ProjectOptions struct {
+	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
+	// was named with -f. If either field is set, the default override file is not read.
+	Files    []string
+	Explicit bool
+	Name     string // project name; default: the value of --set, or else the name that Compose would choose
+	Profiles []string
+	EnvFiles []string
+	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
+	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
+	// Convert lets the project take over its apps in the form of release 0.2, which have the plain names of its services.
+	// They keep their names and volumes, and restart once. Without Convert, such a project is refused.
+	Convert bool
+	// Prune says that the apply deletes the apps of services that were removed from the Compose files. Their named volumes
+	// can then pass to other services.
+	Prune bool
+	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
+	// It also emits the notes that ask for no action.
+	AllMounts bool
+}
 
 // Sets lists each app with its Compose service name and its set, which is the group of apps that it was applied with.
 func (c *Client) Sets(ctx context.Context) (api.Sets, error) {

@@ -48,7 +48,7 @@ func (r *runAppResolver) resolveApp(ctx context.Context, typed string) (target, 
 		return found.target, lookupErr
 	}
 
-	s, err := load.Loader{LookupEnv: c.env, Project: *p}.FindComposeService(path, typed)
+	s, err := load.Loader{LookupEnv: c.env, Project: load.ProjectOptions(*p)}.FindComposeService(path, typed)
 	switch {
 	case !hasProjectFlags && found.set != "" && (found.set != s.Set || len(s.Profiles) == 0), !hasProjectFlags && s.Name == "" && err == nil:
 		return found.target, lookupErr
