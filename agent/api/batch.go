@@ -2,13 +2,7 @@ package api
 
 import (
 	"encoding/json"
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
-
-	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
 // BatchAction is what an Operation does.
@@ -61,38 +55,4 @@ type BatchRequest struct {
 // BatchResponse is the answer to a BatchRequest.
 type BatchResponse struct {
 	Results []json.RawMessage `json:"results"` // the answer to each operation
-}
-
-// PartlyCommitted returns the error of operations that were committed in turn, after the one with the index failed has
-// failed. It lists the operations that are left.
-func PartlyCommitted(cause error, operations []Operation, failed int) error {
-	list := func(operations []Operation) string {
-		var texts []string
-		for _, o := range operations {
-			texts = append(texts, o.String())
-		}
-		return strings.Join(texts, ", ")
-	}
-	code := CodeOf(cause)
-	switch code { // these two codes promise that nothing was changed
-	case CodeNoLeader:
-		code = CodeUnknown
-	case CodeInvalid:
-		code = CodeRejected
-	}
-	return Errorf(code, "%s: %v; already done: %s; left to do: %s", operations[failed], cause, list(operations[:failed]), list(operations[failed:]))
-}
-
-// SecretRollbackWarnings returns a warning for each secret that gets another value when an app that writes data goes from
-// one declaration back to another. A database reads its password from a variable only at its first start.
-func SecretRollbackWarnings(present, earlier intent.App) (lines []string) {
-	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
-		from, to := present.Secrets[name], earlier.Secrets[name]
-		if spec.WritesData(present) && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
-			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
-				"to keep that, apply the earlier files with the present value instead",
-				name, from.Version, to.Version, present.Name))
-		}
-	}
-	return lines
 }

@@ -334,14 +334,6 @@ type RollbackResponse struct {
 	SecretWarnings []string `json:"secret_warnings,omitempty"`
 }
 
-// RollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
-func RollbackPartsVolumes(parted []topology.PartedVolume) error {
-	return &Error{
-		Code: CodeRejected, Parted: parted,
-		Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes",
-	}
-}
-
 // ScaleRequest is the body of POST /v1/apps/{app}/scale.
 type ScaleRequest struct {
 	Count int `json:"count"`

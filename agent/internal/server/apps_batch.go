@@ -102,7 +102,7 @@ func (aa *appsAPI) postBatch(r *http.Request, body []byte) (any, error) {
 
 	if !req.DryRun {
 		if committed, err := aa.commitAll(r, d); err != nil && (begun || committed > 0) {
-			return nil, api.PartlyCommitted(mesh.APIError(err), req.Operations, d.changing[committed])
+			return nil, partlyCommitted(mesh.APIError(err), req.Operations, d.changing[committed])
 		} else if err != nil {
 			return nil, err
 		}
@@ -297,4 +297,24 @@ func lastAppliedIndex(app state.App) uint64 {
 		return 0
 	}
 	return app.History[len(app.History)-1].Index
+}
+
+// partlyCommitted returns the error of operations that were committed in turn, after the one with the index failed has
+// failed. It lists the operations that are left.
+func partlyCommitted(cause error, operations []api.Operation, failed int) error {
+	list := func(operations []api.Operation) string {
+		var texts []string
+		for _, o := range operations {
+			texts = append(texts, o.String())
+		}
+		return strings.Join(texts, ", ")
+	}
+	code := api.CodeOf(cause)
+	switch code { // these two codes promise that nothing was changed
+	case api.CodeNoLeader:
+		code = api.CodeUnknown
+	case api.CodeInvalid:
+		code = api.CodeRejected
+	}
+	return api.Errorf(code, "%s: %v; already done: %s; left to do: %s", operations[failed], cause, list(operations[:failed]), list(operations[failed:]))
 }

@@ -2,6 +2,8 @@ package server
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
@@ -91,7 +94,7 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		out.Parted = planner.VolumesDetachedBySpec(before, spec.WithVolumesOf(before.Spec, target))
 	}
 	if len(out.Parted) > 0 && !req.PartVolumes {
-		return nil, api.RollbackPartsVolumes(out.Parted)
+		return nil, rollbackPartsVolumes(out.Parted)
 	}
 
 	cmd := state.Rollback{App: name, To: req.To, At: time.Now().Unix()}
@@ -108,10 +111,32 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	out.Revision = res.Revision
 	if node := aa.raft.Node(); node != nil {
 		if app, ok := withDraft(r.Context(), node.State()).App(name); ok {
-			out.SecretWarnings = api.SecretRollbackWarnings(before.Spec, app.Spec)
+			out.SecretWarnings = secretRollbackWarnings(before.Spec, app.Spec)
 			out.Versions[name], out.BackupWarnings = app.Version, admit.ProtectionWarnings(before.Spec, app.Spec)
 			out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
 		}
 	}
 	return out, nil
+}
+
+// secretRollbackWarnings returns a warning for each secret that gets another value when an app that writes data goes from
+// one declaration back to another. A database reads its password from a variable only at its first start.
+func secretRollbackWarnings(present, earlier intent.App) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
+		from, to := present.Secrets[name], earlier.Secrets[name]
+		if spec.WritesData(present) && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
+			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
+				"to keep that, apply the earlier files with the present value instead",
+				name, from.Version, to.Version, present.Name))
+		}
+	}
+	return lines
+}
+
+// rollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
+func rollbackPartsVolumes(parted []topology.PartedVolume) error {
+	return &api.Error{
+		Code: api.CodeRejected, Parted: parted,
+		Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes",
+	}
 }
