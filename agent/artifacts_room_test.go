@@ -51,7 +51,7 @@ func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 			app, _ := m.raft.Node().State().App("web")
 			return app.Stable == version && app.Rollout.Outcome != ""
 		})
-		h.agent.member.Load().cache.updateWantedPackages()
+		h.agent.member.Load().packages.updateWantedPackages()
 	}
 	release := func() {
 		t.Helper()

@@ -26,14 +26,14 @@ const raftLogFile = dirRaft + "/raft/log.db"
 func (m *meshMember) newDiskSpaceMonitor() *diskwatch.DiskMonitor {
 	return diskwatch.New(diskwatch.Config{
 		Dir: m.store.dir, Grows: []string{m.store.path(raftLogFile)}, Changed: m.diskStateChanged, Logger: m.log,
-		Low: func(lacks int64) { m.cache.packages.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.seams().Disk,
+		Low: func(lacks int64) { m.packages.manager.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.seams().Disk,
 	})
 }
 
 // diskStateChanged emits one event when the disk begins to refuse writes, and one when it recovers. On recovery it saves
 // the state that could not be written.
 func (m *meshMember) diskStateChanged(c diskwatch.DiskStateChange) {
-	m.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
+	m.host.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
 	subject := eventlog.HostSubject(m.self.Name)
 	if c.Why != "" {
 		m.warnings.Set(troubles.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")

@@ -73,12 +73,12 @@ func (m *meshMember) freezeChanged(before, after *freeze.State) {
 		m.log.Info("thawed", "epoch", after.Thawed, "by", after.By)
 		m.events.emit(eventlog.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By, User: after.User}))
 	}
-	if m.copies != nil {
+	if m.copies.Manager != nil {
 		m.copies.NotifyFreezeChanged()
 	}
 	// Floating IP addresses stay on their host during a freeze. Once it is lifted, release those that no rule needs any
 	// more.
-	if m.reflexes != nil {
+	if m.reflexes.Runtime != nil {
 		m.reflexes.HandleFreezeChange()
 	}
 }

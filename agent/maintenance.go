@@ -18,7 +18,7 @@ func (m *meshMember) newMaintenanceRunner() *maintenance.Runner {
 	format := installedPackageFormat(m.cfg)
 	upgrader := maintenance.NewUpgrader(maintenance.UpgraderConfig{
 		Host: upgrade.Host{Dir: m.store.path(dirUpgrade), Root: m.cfg.HostRoot}, Format: format, Version: m.cfg.Version, Socket: m.cfg.Socket,
-		Assignments: m.assignments, Packages: m.cache.packages, Artifacts: m.cache.artifacts,
+		Assignments: m.assignments, Packages: m.packages.manager, Artifacts: m.packages.artifacts,
 	})
 	return maintenance.New(maintenance.Config{
 		BootID: hostBootID(m.cfg), Raft: m.raft, Assignments: m.assignments, Upgrader: upgrader, ReportNow: m.reportNow, Logger: m.log,

@@ -7,44 +7,19 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/internal/host/clones"
-	"github.com/ganglion-mesh/ganglion/agent/internal/host/cordon"
-	"github.com/ganglion-mesh/ganglion/agent/internal/host/leaving"
-	"github.com/ganglion-mesh/ganglion/agent/internal/host/maintenance"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/notifier"
-	"github.com/ganglion-mesh/ganglion/agent/internal/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/copies"
-	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
-	"github.com/ganglion-mesh/ganglion/internal/data/backups"
-	"github.com/ganglion-mesh/ganglion/internal/data/dumps"
-	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
-	"github.com/ganglion-mesh/ganglion/internal/data/proofs"
-	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
-	"github.com/ganglion-mesh/ganglion/internal/eventlog"
-	"github.com/ganglion-mesh/ganglion/internal/eventlog/natsserver"
-	"github.com/ganglion-mesh/ganglion/internal/ingress"
-	"github.com/ganglion-mesh/ganglion/internal/ingress/errorrate"
-	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
-	"github.com/ganglion-mesh/ganglion/internal/live"
-	"github.com/ganglion-mesh/ganglion/internal/live/samples"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
-	"github.com/ganglion-mesh/ganglion/internal/mesh/keys"
-	"github.com/ganglion-mesh/ganglion/internal/network"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -79,70 +54,30 @@ type meshMember struct {
 	founding      []state.Command // the commands that a new mesh must still commit
 	log           *slog.Logger
 
-	// This host's identity and its networking: ports, gossip, Raft and connections to other hosts.
-	self              *mesh.Self
-	ports             Ports
-	network           netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
-	mux               *trust.Mux
-	connections       *mesh.HostConnections
-	pool              *gossip.Pool
-	invite            chan netip.AddrPort // gossip addresses to join through (gossip.Config.Invitations); capacity 1
-	ring              *gossip.Keyring
-	keys              *keys.Manager // set by run
-	tags              *mesh.Tags
-	raftPort          *mesh.RaftPort
-	raft              *mesh.LocalRaftServer
-	router            *mesh.Router
-	assignmentWatcher *mesh.AssignmentWatcher
-	roster            *mesh.Roster
-	prober            *mesh.PortProber
-	load              overload.Meter
-	warnings          *mesh.HostWarnings
-	panics            *panics.Guard
-	reportNow         chan struct{} // triggers a report to the leader; capacity 1
+	// All features use these.
+	meshParts
+	assignments *assignmentStore
+	freeze      *freeze.Manager
+	boot        *rebootDetector
+	warnings    *mesh.HostWarnings
+	panics      *panics.Guard
+	reportNow   chan struct{} // triggers a report to the leader; capacity 1
 
-	// The parts that run this host's copies and manage their data and networking.
-	assignments    *assignmentStore
-	freeze         *freeze.Manager
-	cache          *packageCache
-	secrets        hostSecrets
-	boot           *rebootDetector
-	data           *volumes.Manager
-	mirrors        *mirrors.Manager
-	prover         *proofs.Prover
-	dumpLoader     *dumps.Loader
-	diskUsageMeter *volumes.DiskUsageMeter
-	fileWatch      *volumes.FileWatch
-	paths          *hostpaths.Guard
-	copies         *copies.Manager
-	usage          usageMeter
-	scrapes        samples.Scrapes
-	names          *network.NamesTableCache
-	services       *network.Manager
-	ingress        *ingress.Manager
-	trials         *errorrate.RolloutRequestCounter
-	failing        *errorrate.ErrorRateMonitor
-	leaseHolder    *leaseHolder
-	decommission   *leaving.Manager
-	maintenance    *maintenance.Runner
-	cloneDetector  *clones.CloneDetector
+	// The features. Each has the file of its name, which builds its parts, names its services and fills its section of
+	// the report. That of events is eventlog.go.
+	host     hostParts
+	events   eventParts
+	packages *packageCache
+	secrets  secretParts
+	network  networkParts
+	data     dataParts
+	ingress  ingressParts
+	copies   copyParts
+	reflexes reflexParts
+	live     liveParts
 
-	cordon        *cordon.Manager
-	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see peerapi.ReportAck
-	yieldChanged  chan struct{} // signalled when yieldsAddress changes; capacity 1
-
-	// The events of this host.
-	events    *eventLog
-	publisher *eventlog.Publisher
-	nats      *natsserver.Manager
-	stream    *eventlog.Stream // JetStream stream of events; nil if nats_stream is off
-
-	// The control plane: the leader's loop, the background services around it, and the API server.
 	leader   *leader.Leader
-	programs *live.Runner
-	backups  *backups.Manager
 	notifier *notifier.Notifier
-	reflexes *reflexer.Runtime
 	api      *server.Server
 }
 
@@ -151,16 +86,16 @@ type meshMember struct {
 func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, monitor *metricsServer) (m *meshMember, err error) {
 	m = &meshMember{
 		cfg: cfg, store: st, driver: driver, metricsServer: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
-		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
-		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
+		log: cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
 	}
+	m.self = &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()}
 
 	boot, _ := m.self.Clock()
 	m.boot = newRebootDetector(st, boot)
 	m.warnings = mesh.NewHostWarnings(m.log, m.reportNow)
 	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(troubles.HostFault, part, text) }, Inject: cfg.seams().Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
-	m.cordon, m.yieldChanged = m.newCordonManager(), make(chan struct{}, 1)
+	m.host = hostParts{cordon: m.newCordonManager(), memory: totalMemory()}
 
 	var opened closers
 	defer func() {
@@ -168,9 +103,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 			opened.close()
 		}
 	}()
-	m.events = &eventLog{log: m.log, diskMonitor: m.newDiskSpaceMonitor()}
-	m.events.recorder, err = eventlog.OpenRecorder(eventlog.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
-	if err != nil {
+	if err := m.events.open(m); err != nil {
 		return nil, err
 	}
 	opened.add(m.events.recorder.Close)
@@ -179,23 +112,20 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 		return nil, err
 	}
 	m.buildMeshClients()
+	m.packages, m.events.nats = newPackageCache(m), m.newEmbeddedNATSServer()
 
 	// The freeze state, an operator's pause of automatic actions, must load before the assignments. The assignments revoke
 	// the keys of removed hosts. A stored freeze that such a host had signed would then be rejected, and so be lifted by
 	// accident.
-	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.buildWorkloadComponents} {
+	for _, open := range []func() error{m.packages.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.buildFeatures} {
 		if err := open(); err != nil {
 			return nil, err
 		}
 	}
-	opened.add(m.services.Close)
+	opened.add(m.network.Close)
 
-	m.buildAPIServer()
-	m.publisher, err = eventlog.NewPublisher(eventlog.PublisherConfig{
-		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
-		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.warnings.Set(troubles.HostEvents, "events", note) },
-	})
-	if err != nil {
+	m.api = m.newAPIServer(m.host.buildLeaving(m))
+	if err := m.events.buildPublisher(m); err != nil {
 		return nil, err
 	}
 
@@ -218,88 +148,81 @@ func (m *meshMember) run(ctx context.Context) error {
 	}
 
 	address := &advertisedAddressUpdater{
-		self: m.self, cfg: m.cfg, warnings: m.warnings, reflexes: m.reflexes, log: m.log,
-		moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
+		self: m.self, cfg: m.cfg, warnings: m.warnings, reflexes: m.reflexes.Runtime, log: m.log,
+		moveTo: m.advertiseIP, network: m.subnet, requests: make(chan *addressSwitchRequest),
 	}
 	joins := m.newJoinPort(address)
 
 	settings := &settingsWatch{hostBlocks: m.cfg.hostBlocks, assignments: m.assignments, reportNow: m.reportNow, log: m.log, confirmed: make(chan struct{}, 1)}
 	watch := &assignmentWatch{
 		self: m.self, pool: m.pool, assignmentWatcher: m.assignmentWatcher, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, warnings: m.warnings, log: m.log, apply: m.applyAssignments,
+		leader: m.leader, copies: m.copies.Manager, warnings: m.warnings, log: m.log, apply: m.applyAssignments,
 		onConfirm: func() {
-			m.maintenance.WakeIfMaintenanceAssigned()
+			m.host.maintenance.WakeIfMaintenanceAssigned()
 			wakeup.Send(settings.confirmed)
 		},
 	}
 	m.keys = newKeyManager(m, watch.accept)
 
 	shutdown := &shutdownHandler{
-		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(),
+		cfg: m.cfg, assignments: m.assignments, copies: m.copies.Manager, addresses: m.reflexes.Addresses(),
 		frozen: m.automationFreezeForApp, reportNow: m.reportNow, log: m.log,
-		raft: m.raft, mirrors: m.mirrors,
+		raft: m.raft, mirrors: m.data.Mirrors,
 	}
 	reports := m.newReporter(shutdown, settings)
 	load := &overloadWatch{meter: &m.load, raft: m.raft, warnings: m.warnings, log: m.log}
 
 	unlogged := m.events.recorder.Last() + 1
-	m.boot.recordBoot(m.events, m.assignments.Current())
+	m.boot.recordBoot(m.events.eventLog, m.assignments.Current())
 	defer m.boot.saveBootRecord(true)
 
 	// The services start in this order, and stop in reverse.
-	parts := []service{
-		{"recorder", m.events.recorder.Run},
-		{"log of events", func(ctx context.Context) error { return m.events.copyEventsToAgentLog(ctx, unlogged) }},
-		{"packages", m.cache.packages.Run},
-		{"secrets", m.secrets.cache.Run},
-		{"keys of secrets", m.secrets.vault.Run},
-		{"reflexes", m.reflexes.RunEngine},
-		{"senses", m.reflexes.Run},
-		{"copies", m.copies.Run},
-		{"data of copies", m.data.Run},
-		{"mirrors", m.mirrors.Run},
-		{"proofs of backups", m.prover.Run},
-		{"loads of dumps", m.dumpLoader.Run},
-		{"mesh port", m.mux.Run},
-		{"gossip", m.pool.Run},
-		{"address", address.run},
-		{"freeze", m.freeze.Run},
-		{"gossip tags", func(ctx context.Context) error { return m.tags.Run(ctx, m.pool, m.log) }},
-		{"cordon", m.cordon.Run},
-		{"vitals", m.shareVitals},
-		{"raft port", m.raftPort.Run},
-		{"raft", m.raft.Run},
-		{"reads of assignments", m.assignmentWatcher.Run},
-		{"overload", load.run},
-		{"joins", joins.Run},
-		{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
-		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.RelayRemoteClients(ctx, m.mux.Listener(trust.ALPNNATS)) }},
-		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
-		{"assignments", watch.run},
-		{"service addresses", m.services.Run},
-		{"ingress", m.ingress.Run},
-		{"address of the ingress", m.watchIngressReadiness},
-		{"requests to versions on trial", m.trials.Run},
-		{"failing requests", m.failing.Run},
-		{"decommission", m.decommission.Run},
-		{"maintenance", m.maintenance.Run},
-		{"keys", m.keys.Run},
-		{"recoveries", m.keys.WatchForQuorumRecovery},
-		{"package cache", m.cache.run},
-		{"reports", reports.Run},
-		{"port probes", m.prober.Run},
-		{"leader", m.leader.Run},
-		{"notify", m.notifier.Run},
-		{"leases", m.leaseHolder.run},
-		{"housekeeping", m.housekeeper().run},
-		{"stored data", m.diskUsageMeter.Run},
-		{"files of copies", m.fileWatch.Run},
-		{"host paths", m.paths.Run},
-		{"version of restic", m.watchResticVersion},
-		{"locks of restic", m.removeLocksOfKilledRestics},
-		{"identity", m.cloneDetector.Run},
-		{"leave", m.decommission.AwaitLeft},
-	}
+	parts := slices.Concat(
+		m.events.recording(unlogged),
+		[]service{{"packages", m.packages.manager.Run}},
+		m.secrets.services(),
+		m.reflexes.services(),
+		m.copies.services(),
+		m.data.services(),
+		[]service{
+			{"mesh port", m.mux.Run},
+			{"gossip", m.pool.Run},
+			{"address", address.run},
+			{"freeze", m.freeze.Run},
+			{"gossip tags", func(ctx context.Context) error { return m.tags.Run(ctx, m.pool, m.log) }},
+			{"cordon", m.host.cordon.Run},
+			{"vitals", m.shareVitals},
+			{"raft port", m.raftPort.Run},
+			{"raft", m.raft.Run},
+			{"reads of assignments", m.assignmentWatcher.Run},
+			{"overload", load.run},
+			{"joins", joins.Run},
+			{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
+			{"nats through the mesh port", func(ctx context.Context) error {
+				return m.events.nats.RelayRemoteClients(ctx, m.mux.Listener(trust.ALPNNATS))
+			}},
+			{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
+			{"assignments", watch.run},
+		},
+		m.network.services(),
+		m.ingress.services(m.reflexes.Addresses()),
+		[]service{
+			{"decommission", m.host.decommission.Run},
+			{"maintenance", m.host.maintenance.Run},
+			{"keys", m.keys.Run},
+			{"recoveries", m.keys.WatchForQuorumRecovery},
+			{"package cache", m.packages.run},
+			{"reports", reports.Run},
+			{"port probes", m.prober.Run},
+			{"leader", m.leader.Run},
+			{"notify", m.notifier.Run},
+			{"leases", m.copies.leases.run},
+			{"housekeeping", m.housekeeper().run},
+			{"host paths", m.copies.paths.Run},
+		},
+		m.data.watches(m),
+		[]service{{"identity", m.host.clones.Run}, {"leave", m.host.decommission.AwaitLeft}},
+	)
 
 	if !m.cfg.seams().NoWatch || m.cfg.seams().WatchDisk {
 		parts = append(parts, service{"room on the disk", m.events.diskMonitor.Run})
@@ -308,13 +231,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		m.warnings.Set(troubles.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
-	if !m.cfg.seams().NoNATS {
-		parts = append(parts, service{"publisher", m.publisher.Run})
-		if len(m.cfg.NATS) == 0 && !m.self.Worker() {
-			parts = append(parts, service{"nats", m.nats.Run})
-		}
-	}
-	parts = append(parts, m.eventStreamServices()...)
+	parts = append(parts, m.events.publishing(m)...)
 	if len(m.founding) > 0 {
 		parts = append(parts, service{"founding", m.commitMeshCreation})
 	}
@@ -354,54 +271,4 @@ func (m *meshMember) commitMeshCreation(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	return nil
-}
-
-// partAssignments is the component name under which a panic in applyAssignments is reported.
-const partAssignments = "assignments"
-
-// applyAssignments passes new assignments to every component of the agent. Two steps come before any copy starts or stops.
-// Needed packages are protected from eviction. Self-healing rules are notified, so that they do not mistake the deployment
-// for a failure.
-func (m *meshMember) applyAssignments(assigned, previous state.HostAssignments) {
-	_ = m.panics.Do(partAssignments, assigned, func() { // the guard reports a panic, and the next assignments are still applied
-		m.cache.updateWantedPackages()
-		m.secrets.cache.SetAssignments(assigned)
-		m.reflexes.MuteRulesDuringDeploy(assigned)
-		m.mirrors.SetAssignments(assigned)
-		m.data.SetAssignments(assigned)
-		m.copies.Set(assigned)
-		m.prover.SetAssignments(assigned)
-		m.dumpLoader.SetAssignments(assigned)
-		m.services.Wake()
-		m.ingress.SetAssignments(assigned)
-		m.reflexes.HandleNewAssignments(assigned)
-	})
-
-	m.decommission.Wake()
-	m.keys.Wake()
-	m.cordon.ReloadLimits()
-	if assigned.Drain != topology.DrainNone && previous.Drain == topology.DrainNone && assigned.Gone == nil && assigned.Maintenance == nil {
-		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", assigned.Drain, "removing", assigned.Removing)
-	}
-	m.leaseHolder.wake()
-	wakeup.Send(m.reportNow) // the leader waits for a report with the index of these assignments
-
-	if !slices.Equal(assigned.Revoked, previous.Revoked) {
-		m.nats.DisconnectRemovedHosts()
-	}
-	if !slices.Equal(mesh.SubscribedEventPatterns(assigned), mesh.SubscribedEventPatterns(previous)) {
-		m.nats.RefreshWorkerPermissions()
-	}
-}
-
-// advertiseIP advertises another IP address. Copies keep running.
-func (m *meshMember) advertiseIP(ip string) {
-	m.log.Info("this host has another address; advertising it", "from", m.self.IP(), "to", ip)
-	m.self.SetIP(ip) // NATS picks up the new address on its own
-	m.tags.Set(mesh.TagMesh, m.self.Addr())
-	m.router.Close() // connections from the old address hang
-	m.raft.UpdateAdvertisedAddr()
-	m.pool.SetAdvertiseIP(ip)
-	m.publisher.Reconnect()
-	wakeup.Send(m.reportNow)
 }

@@ -76,7 +76,7 @@ func (ms *metricsServer) Snapshot() *metrics.Snapshot {
 		return nil
 	}
 
-	frozen, sent := m.freeze.FreezeState(), m.publisher.Delivered()
+	frozen, sent := m.freeze.FreezeState(), m.events.publisher.Delivered()
 	s := &metrics.Snapshot{
 		Members: m.pool.Members(), HasLeader: m.router.Contact.IsRecent(), Copies: measureCopies(m), Leases: m.copies.LeaseTimeRemaining(),
 		Frozen: frozen.IsWholeMeshFrozen(), FrozenApps: len(frozen.Apps()),
@@ -90,7 +90,7 @@ func (ms *metricsServer) Snapshot() *metrics.Snapshot {
 			state := node.State()
 			if in, ok := m.healthInput(context.Background(), state); ok {
 				s.Mesh = meshMetrics(in, m.leader.Observations(state), st.Peers)
-				s.Mesh.LiveHeld = m.programs.BlockedPrograms(state)
+				s.Mesh.LiveHeld = m.live.BlockedPrograms(state)
 			}
 		}
 	}
@@ -136,7 +136,7 @@ func reflexesOf(a state.HostAssignments) (out []metrics.Reflex) {
 
 func measureCopies(m *meshMember) []metrics.Copy {
 	reports := m.copies.Reports()
-	usage := m.usage.Measure(reports)
+	usage := m.copies.usage.Measure(reports)
 	out := make([]metrics.Copy, len(reports))
 	for i, r := range reports {
 		out[i] = metrics.Copy{App: r.ID.App, N: r.ID.N, Ready: r.Ready, Restarts: r.Restarts, Started: r.Since}
@@ -162,5 +162,5 @@ func (m *meshMember) prometheusTargets() []api.TargetGroup {
 			agents = append(agents, metrics.Agent{Name: h.Name, Addr: addr.Unmap(), HTTP: bound})
 		}
 	}
-	return metrics.Targets(m.self.MeshName(), m.self.Name, agents, m.names.Table())
+	return metrics.Targets(m.self.MeshName(), m.self.Name, agents, m.network.names.Table())
 }

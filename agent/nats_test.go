@@ -40,7 +40,7 @@ func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	if got, err := ask("CONNECT {\"verbose\":false}\r\nPING\r\n"); got != "PONG\r\n" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	nc, err := nats.Connect(hosts[0].agent.member.Load().nats.URLs()[0], nats.Secure(own.self.Identity.ClientTLS()), nats.NoReconnect())
+	nc, err := nats.Connect(hosts[0].agent.member.Load().events.nats.URLs()[0], nats.Secure(own.self.Identity.ClientTLS()), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,40 +2,81 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"net"
-	"net/netip"
+	"net/url"
+	"path/filepath"
+	"strconv"
 
-	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
-	"github.com/ganglion-mesh/ganglion/internal/seams"
+	"github.com/ganglion-mesh/ganglion/internal/copies"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/network"
+	"github.com/ganglion-mesh/ganglion/internal/network/firewall"
+	"github.com/ganglion-mesh/ganglion/internal/network/forward"
+	"github.com/ganglion-mesh/ganglion/internal/wire/names"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
+	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 )
 
-// meshDialer returns the Network through which this agent calls mesh ports. port is its own mesh port.
-func (c *Config) meshDialer(port int) seams.Network {
-	advertised, err := netip.ParseAddr(c.Advertise)
-	// Do not redirect connections for the advertised address to this host. An address that is not fixed may later belong to
-	// another host.
-	if err != nil || c.addressMayChange || c.seams().Network != nil {
-		return c.network()
-	}
-	bind, _ := netip.ParseAddr(c.Bind)
-	return selfDialer{c.network(), netip.AddrPortFrom(advertised, uint16(port)), bind}
+// networkParts are the parts that provide the service addresses and the names of apps on this host.
+type networkParts struct {
+	*network.Manager
+	names     *network.NamesTableCache
+	directory *network.ServiceDirectory
 }
 
-// selfDialer reaches the agent's own mesh port locally. Behind 1:1 NAT, only other hosts reach the
-// advertised address.
-type selfDialer struct {
-	seams.Network
-	self netip.AddrPort
-	bind netip.Addr
+// open loads the names table. The leader, the ingress and the copies need it before the manager can be built.
+func (n *networkParts) open(m *meshMember) (err error) {
+	n.directory = network.NewServiceDirectory()
+	n.names, err = network.OpenNamesTableCache(m.store.path(fileNames), m.log)
+	return err
 }
 
-func (d selfDialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	if to, _ := netip.ParseAddrPort(addr); to == d.self {
-		local := d.bind
-		if !local.IsValid() || local.IsUnspecified() {
-			local = kernel.LocalAddr(to.Addr())
-		}
-		addr = netip.AddrPortFrom(local, to.Port()).String()
+func (n *networkParts) build(m *meshMember) {
+	n.Manager = network.New(network.Config{
+		Host: m.cfg.serviceAddressSettings(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies.Manager,
+		Replica: n.names, Fetch: m.fetchNamesTableUpdate, Directory: n.directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
+		Notes: m.warnings, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
+	})
+}
+
+func (n *networkParts) services() []service { return []service{{"service addresses", n.Run}} }
+
+func (n *networkParts) addToReport(rep *peerapi.Report, running []copies.CopyReport) {
+	rep.Services = n.Report(running, rep.SliceIndex)
+}
+
+// serviceAddressSettings returns the settings for this host's service addresses.
+func (c *Config) serviceAddressSettings() network.HostSettings {
+	h := network.HostSettings{
+		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
+		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
+		Firewall: firewall.Host{Dir: c.DataDir, Root: c.HostRoot, Forbidden: c.Firewall == "off"},
 	}
-	return d.Network.Dial(ctx, addr)
+	if c.seams().Network != nil {
+		h.Mode = network.ModeSimulated
+	}
+	return h
+}
+
+// copyNetworksConfig returns the settings for the networks of this host's copies.
+func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
+	return netns.Config{
+		Dir: netns.NamespaceMountDir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(),
+		Simulated: c.seams().Network != nil || c.seams().Driver != nil, Logger: log,
+	}
+}
+
+// fetchNamesTableUpdate waits for changes of the names table. A voter forwards the request if this host
+// cannot reach the leader.
+func (m *meshMember) fetchNamesTableUpdate(ctx context.Context, cursor names.Cursor) (u names.Update, err error) {
+	if m.leader.Leading() {
+		return m.leader.Names().After(ctx, names.ChangesRequest{At: cursor, Patch: true}, mesh.AssignmentsWait)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer m.raft.OnLeaderChange(cancel)()
+	q := url.Values{"journal": {cursor.Journal}, "version": {strconv.FormatUint(cursor.Version, 10)}, "patch": {"true"}}
+	err = m.router.Read(ctx, "/v1/names", q, &u)
+	return u, err
 }

@@ -17,12 +17,12 @@ import (
 // openPorts opens the mesh port and the gossip port, and chooses the NATS ports.
 func (m *meshMember) openPorts(opened *closers) error {
 	if m.cfg.addressMayChange {
-		if err := durable.ReadOrQuarantine(m.store.path(fileNetwork), fileFormat, &m.network, m.log,
+		if err := durable.ReadOrQuarantine(m.store.path(fileNetwork), fileFormat, &m.subnet, m.log,
 			"the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
 			return err
 		}
 	}
-	m.self.SetIP(m.cfg.findAdvertiseIP(m.network))
+	m.self.SetIP(m.cfg.findAdvertiseIP(m.subnet))
 	if err := m.loadKnownAddress(); err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ func (m *meshMember) stateForQuorumRecovery() state.Survivor {
 	s.Assignments.OneOffs = nil // one-off commands have no placement, so the recovery must not adopt them
 	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a state.Assignment) bool { return a.Standby })
 
-	table, _ := m.names.Latest()
+	table, _ := m.network.names.Latest()
 	for name, app := range table.Apps { // order does not matter
 		if app.Slot != 0 {
 			s.Services = append(s.Services, state.Service{App: name, Slot: app.Slot, Ports: app.Ports})

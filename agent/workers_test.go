@@ -136,7 +136,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 
 	t.Run("it hears only what senses select", func(t *testing.T) {
 		m := h1.agent.member.Load()
-		nc, err := nats.Connect(m.nats.URLs()[0], nats.Secure(w1.agent.member.Load().self.Identity.ClientTLS()), nats.PermissionErrOnSubscribe(true),
+		nc, err := nats.Connect(m.events.nats.URLs()[0], nats.Secure(w1.agent.member.Load().self.Identity.ClientTLS()), nats.PermissionErrOnSubscribe(true),
 			nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 		if _, err := all.NextMsg(time.Minute); !errors.Is(err, nats.ErrPermissionViolation) {
 			t.Errorf("subscribe to all: %v", err)
 		}
-		if url := w1.agent.member.Load().nats.LocalURL(); url != "" {
+		if url := w1.agent.member.Load().events.nats.LocalURL(); url != "" {
 			t.Errorf("programs of the worker subscribe at %s", url)
 		}
 		h1.sense(t, "sense.count > 0", intent.Sense{Name: "execs", Events: []string{"app.web.*.exec"}})

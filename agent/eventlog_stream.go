@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -49,22 +48,11 @@ func (m *meshMember) openEventStream() (err error) {
 	}
 	upstream := m.natsUpstream()
 	if !external {
-		upstream = m.nats.RestrictToJetStreamServers(upstream)
+		upstream = m.events.nats.RestrictToJetStreamServers(upstream)
 	}
 	m.tags.Set(mesh.TagStream, "1")
-	m.stream, err = eventlog.NewStream(eventlog.StreamConfig{
+	m.events.stream, err = eventlog.NewStream(eventlog.StreamConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Upstream: upstream, External: external, Bounds: m.cfg.NATSStreamBounds, Logger: m.log,
 	})
 	return err
-}
-
-// eventStreamServices returns the services of the event stream, or nil while the stream is off.
-func (m *meshMember) eventStreamServices() []service {
-	if m.stream == nil {
-		return nil
-	}
-	return []service{
-		{"event stream", m.stream.Run},
-		{"health of the event stream", func(ctx context.Context) error { return m.nats.WatchStream(ctx, m.stream, m.warnings) }},
-	}
 }

@@ -41,7 +41,7 @@ type packageCache struct {
 	runsImages  bool
 
 	artifacts   *artifact.Store
-	packages    *packages.Manager
+	manager     *packages.Manager
 	raftChanged chan struct{} // signalled when this host's Raft server starts or stops; capacity 1
 	updating    sync.Mutex    // serialises calls of updateWantedPackages
 
@@ -50,9 +50,17 @@ type packageCache struct {
 // maxPackageSources is how many hosts are asked for a package at once, besides the voters.
 const maxPackageSources = 24
 
+// newPackageCache returns a cache that is not yet open.
+func newPackageCache(m *meshMember) *packageCache {
+	return &packageCache{
+		self: m.self, pool: m.pool, connections: m.connections, raft: m.raft,
+		cfg: m.cfg, store: m.store, assignments: m.assignments, warnings: m.warnings, log: m.log, runsImages: m.driver.imageArch != "",
+	}
+}
+
 func (pc *packageCache) open() error {
 	store, err := artifact.Open(artifact.Config{
-		Dir: pc.store.path(dirArtifacts), Logger: pc.log, MakeRoom: func(ctx context.Context, need int64) { pc.packages.EnsureFreeSpace(ctx, need) },
+		Dir: pc.store.path(dirArtifacts), Logger: pc.log, MakeRoom: func(ctx context.Context, need int64) { pc.manager.EnsureFreeSpace(ctx, need) },
 	})
 	if err != nil {
 		return err
@@ -62,7 +70,7 @@ func (pc *packageCache) open() error {
 		return err
 	}
 	pc.artifacts, pc.raftChanged = store, make(chan struct{}, 1)
-	pc.packages, err = packages.New(packages.Config{
+	pc.manager, err = packages.New(packages.Config{
 		Store: store, Fetcher: fetcher, Sources: pc.packageSources, Bound: pc.cfg.ArtifactCache, Admit: pc.verifyBeforeUnpack,
 		Earlier: pc.packagesOfEarlierVersions, Short: pc.setDiskShortageWarning, Logger: pc.log,
 	})
@@ -102,7 +110,7 @@ func (pc *packageCache) updateWantedPackages() {
 	pc.addAssignedPackages(&w, pc.assignments.Current())
 	w.Assigned = maps.Clone(w.Pinned)
 	pc.addPackagesToReplicate(&w)
-	pc.packages.SetDesiredPackages(w)
+	pc.manager.SetDesiredPackages(w)
 }
 
 // addAssignedPackages adds the packages that this host's copies run from, or soon will.
@@ -247,8 +255,8 @@ func (pc *packageCache) programArch(ctx context.Context, p state.PackagedProgram
 		return "", err
 	}
 	for {
-		changed := pc.packages.Changed()
-		st := pc.packages.EnsureDownloaded(p.Run())
+		changed := pc.manager.Changed()
+		st := pc.manager.EnsureDownloaded(p.Run())
 		if st.Failed {
 			return "", errors.New(st.Why)
 		}

@@ -61,17 +61,17 @@ func toAPITraffic(t proxy.Traffic) api.Traffic {
 	return out
 }
 
-// newRolloutRequestCounter builds the counter of ingress requests by which a rollout judges a new app version. Pass
-// network.ServiceDirectory.Changed, because the counter must wake up when either the service table or the assignments change.
-func (m *meshMember) newRolloutRequestCounter(nextChange func() <-chan struct{}) *errorrate.RolloutRequestCounter {
+// newRolloutRequestCounter builds the counter of ingress requests by which a rollout judges a new app version.
+func (m *meshMember) newRolloutRequestCounter() *errorrate.RolloutRequestCounter {
 	return &errorrate.RolloutRequestCounter{
 		Apps: func() map[string]names.App {
 			if m.assignments.Current().Ingress == nil {
 				return nil
 			}
-			return m.names.Table().Apps
+			return m.network.names.Table().Apps
 		},
-		Changed: nextChange, Read: m.readIngressTraffic, Counted: func() { wakeup.Send(m.reportNow) },
+		Changed: m.network.directory.Changed, // signals changes of both the service table and the assignments
+		Read:    m.readIngressTraffic, Counted: func() { wakeup.Send(m.reportNow) },
 		Every: func() time.Duration { return m.membership().Pace.Heartbeat() / 2 },
 	}
 }

@@ -1,0 +1,47 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/server"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/live"
+	"github.com/ganglion-mesh/ganglion/internal/live/samples"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
+)
+
+// liveParts run the live programs while this host leads, and measure their input on each host.
+type liveParts struct {
+	*live.Runner
+	scrapes samples.Scrapes
+}
+
+func (l *liveParts) build(m *meshMember) {
+	l.Runner = live.New(live.Config{
+		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(),
+		Artifacts: m.packages.artifacts, Packages: m.packages.manager,
+		Permit: m.checkGeneratedDeclarations, Run: m.cfg.seams().RunProgram, Logger: m.log,
+	})
+}
+
+// checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
+// error if the given operator would not be allowed to apply them by hand.
+func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *state.State, declarations intent.Intents) error {
+	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations),
+		server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
+}
+
+// sampleMetrics measures on this host the values that live programs read. A live program is a user's program that
+// the leader runs to compute declarations, like an autoscaler.
+func (m *meshMember) sampleMetrics(ctx context.Context, req peerapi.SampleRequest) peerapi.Samples {
+	if m.cfg.seams().Sample != nil {
+		return m.cfg.seams().Sample(req)
+	}
+	return samples.Sampler{
+		HostAddr: m.self.IP, Assignments: m.assignments.Current, Reports: m.copies.Reports, Measure: m.copies.usage.Measure,
+		Senses: m.reflexes.Sample, Traffic: m.readIngressTraffic, Scrapes: &m.live.scrapes,
+	}.Sample(ctx, req)
+}
