@@ -19,7 +19,7 @@ import (
 type ingressParts struct {
 	*ingress.Manager
 	trials  *errorrate.RolloutRequestCounter
-	failing *errorrate.ErrorRateMonitor
+	failing *errorrate.Monitor
 
 	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see peerapi.ReportAck
 	yieldChanged  chan struct{} // signalled when yieldsAddress changes; capacity 1

@@ -77,8 +77,8 @@ func (m *meshMember) newRolloutRequestCounter() *errorrate.RolloutRequestCounter
 }
 
 // newFailingAppWatch returns the watch that detects apps whose requests mostly fail.
-func (m *meshMember) newFailingAppWatch() *errorrate.ErrorRateMonitor {
-	return &errorrate.ErrorRateMonitor{
+func (m *meshMember) newFailingAppWatch() *errorrate.Monitor {
+	return &errorrate.Monitor{
 		Routed: func() bool {
 			order := m.assignments.Current().Ingress
 			return order != nil && len(order.Routes) > 0

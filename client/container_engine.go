@@ -60,7 +60,7 @@ func (dep *Deployment) queryContainerEngines(ctx context.Context, paths map[stri
 	e.project = dep.decl.Project.engine
 	mayStart := dep.decl.CopyData && !dep.planOnly
 	for _, name := range slices.Sorted(maps.Keys(paths)) {
-		if name == "docker" && !mayStart && docker.DockerAwaitsSocketActivation(dep.client.cfg.LookupEnv) {
+		if name == "docker" && !mayStart && docker.AwaitsSocketActivation(dep.client.cfg.LookupEnv) {
 			e.firstErr = cmp.Or(e.firstErr, errors.New("docker is stopped, and a question would start it"))
 			continue
 		}

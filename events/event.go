@@ -18,6 +18,7 @@ const (
 	// is replaced by an [Omitted], so that the record itself is never lost.
 	MaxData = 24 << 10
 
+	// SourcePrefix precedes the host's name in an event's source attribute.
 	SourcePrefix = "/hosts/"
 )
 

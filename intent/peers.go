@@ -19,7 +19,7 @@ func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), syntax.CopySelf} }
 
 // Addr returns the placeholder for the copy's address of a port, as HOST:PORT.
 func (r CopyRef) Addr(port string) string {
-	return syntax.Reference{r.app, r.copy + "." + port}.String()
+	return syntax.Reference{App: r.app, Port: r.copy + "." + port}.String()
 }
 
 // Host returns the placeholder for the IP address of the copy's port, without the port number.
@@ -154,7 +154,7 @@ func (a App) checkCopyReference(f field, ref syntax.Reference, user string) {
 		f.fail("%v: only %s itself can use self; write the number of a copy", ref, a.Name)
 	case a.Provides(ref):
 	case a.Ports[port].Of != "":
-		f.fail("%v: a check chooses the copy behind that port; write %v", ref, syntax.Reference{ref.App, port})
+		f.fail("%v: a check chooses the copy behind that port; write %v", ref, syntax.Reference{App: ref.App, Port: port})
 	case !a.Ports[port].Peers:
 		f.fail("%v: the copies have no address for that port; add peers = true to it", ref)
 	default:

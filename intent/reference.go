@@ -16,7 +16,7 @@ type AppRef string
 func (r AppRef) Name() string { return string(r) }
 
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
-func (r AppRef) Addr(port string) string { return syntax.Reference{r.Name(), port}.String() }
+func (r AppRef) Addr(port string) string { return syntax.Reference{App: r.Name(), Port: port}.String() }
 
 // Host returns the placeholder for only the HOST part of Addr, such as ${app.db.pg.host}.
 func (r AppRef) Host(port string) string { return r.Addr(port + "." + syntax.PartHost) }

@@ -29,7 +29,7 @@ func TestReferencesToAppsAreFoundInCommandEnvAndChecks(t *testing.T) {
 		a.Run.Env = map[string]string{"A": "x${app.cache.main}${port.http}"}
 		a.Checks = []Check{{Type: CheckHTTP, Path: "/?to=${app.auth.http}"}, {Type: CheckExec, Command: []string{"nc", "${app.queue.amqp}"}}}
 	})
-	want := []syntax.Reference{{"auth", "http"}, {"cache", "main"}, {"db", "pg"}, {"queue", "amqp"}}
+	want := []syntax.Reference{{App: "auth", Port: "http"}, {App: "cache", Port: "main"}, {App: "db", Port: "pg"}, {App: "queue", Port: "amqp"}}
 	if got := a.References(); !reflect.DeepEqual(got, want) || a.Validate() != nil {
 		t.Errorf("got %v, %v", got, a.Validate())
 	}

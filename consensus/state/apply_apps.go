@@ -277,7 +277,7 @@ func (ed *appEditor) setRunning(c SetRunning) *topology.Rejected {
 			ed.unplaceAll(c.App)
 		}
 	} else {
-		key := topology.CopyKey{c.App, *c.N}
+		key := topology.CopyKey{App: c.App, N: *c.N}
 		if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 			return unknownCopy("stop or start", key)
 		}
@@ -316,7 +316,7 @@ func (ed *appEditor) restart(c RestartApp) *topology.Rejected {
 		return nil
 	}
 
-	key := topology.CopyKey{c.App, *c.N}
+	key := topology.CopyKey{App: c.App, N: *c.N}
 	if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 		return unknownCopy("restart", key)
 	}

@@ -36,7 +36,7 @@ func TestRevisionMovesOnlyWithChanges(t *testing.T) {
 		{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1)}}}},
 		{SetRunning: &SetRunning{App: "web"}},
 		{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}},
-		{Place: &UpdatePlacements{Remove: []CopyKey{{"web", 7}}}},
+		{Place: &UpdatePlacements{Remove: []CopyKey{{App: "web", N: 7}}}},
 	}
 	for _, c := range still {
 		before := w.State
@@ -114,7 +114,7 @@ func TestRequestIDIsRememberedAndForgotten(t *testing.T) {
 	w.Refuse(RejectConflict, Command{Heartbeat: &Heartbeat{}, RequestID: "req"})
 	w.Refuse(RejectInvalid, Command{Heartbeat: &Heartbeat{}, RequestID: strings.Repeat("x", 129)})
 	for i := range MaxRequests {
-		w.Must(Command{Heartbeat: &Heartbeat{}, RequestID: "r" + CopyKey{"x", i}.String()})
+		w.Must(Command{Heartbeat: &Heartbeat{}, RequestID: "r" + CopyKey{App: "x", N: i}.String()})
 	}
 	if byID, byIndex := w.State.Remembered(); byID != MaxRequests || byIndex != MaxRequests {
 		t.Errorf("remembered %d, %d", byID, byIndex)
@@ -328,7 +328,7 @@ func TestStoppedCopyStaysStoppedUntilStartedOrRemoved(t *testing.T) {
 		t.Errorf("start is not a new generation: %d at %d", g, w.Index)
 	}
 	w.Must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
-	w.Must(Command{Place: &UpdatePlacements{Remove: []CopyKey{{"web", 1}}}})
+	w.Must(Command{Place: &UpdatePlacements{Remove: []CopyKey{{App: "web", N: 1}}}})
 	w.Must(place(w, "web", 1, "h2"))
 	if got := stopped(); got[1] {
 		t.Errorf("a number that was removed and placed anew is stopped: %v", got)

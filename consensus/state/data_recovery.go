@@ -53,7 +53,7 @@ func (s Source) String() string {
 
 // beginRecovery starts restoring a copy's data from a mirror, a backup, or an old data directory that a host has kept.
 func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *topology.Rejected {
-	key, source := topology.CopyKey{c.App, c.N}, c.Source
+	key, source := topology.CopyKey{App: c.App, N: c.N}, c.Source
 	h, ok := e.DataLocation(c.N)
 	switch {
 	case !ok:

@@ -12,7 +12,7 @@ import (
 
 // moveGroup applies a MoveCopy command whose copy belongs to a group of apps that run together.
 func (ed *transferEditor) moveGroup(g *ColocationGroup, e *AppEntry, to Host, c MoveCopy) *topology.Rejected {
-	key, homes, moves := topology.CopyKey{c.App, c.N}, ed.state.DataLocationsOf(g), ed.state.TransfersOf(g)
+	key, homes, moves := topology.CopyKey{App: c.App, N: c.N}, ed.state.DataLocationsOf(g), ed.state.TransfersOf(g)
 	away := slices.DeleteFunc(slices.Clone(homes), func(h CopyDataLocation) bool { return h.IsOn(to) })
 	if c.LeavesFiles || c.Empty {
 		ed.forgetLastHosts(g)
@@ -96,7 +96,7 @@ func (ed *transferEditor) beginMove(h CopyDataLocation, to Host, c MoveCopy) {
 // joinGroupMove begins the transfer of one more copy as part of its group's move. c.With is the id of a transfer of that
 // move that is already under way.
 func (ed *transferEditor) joinGroupMove(moves []AppTransfer, e *AppEntry, to Host, c MoveCopy) *topology.Rejected {
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	h, ok := e.DataLocation(c.N)
 	_, moving := ed.state.Transfer(key)
 	if !ok || moving || h.IsOn(to) || !slices.ContainsFunc(moves, func(transfer AppTransfer) bool { return transfer.ID == c.With && transfer.To == to.Name }) {
@@ -112,7 +112,7 @@ func (ed *transferEditor) joinGroupMove(moves []AppTransfer, e *AppEntry, to Hos
 // moveStatelessGroup moves a group of stateless apps to another host. Nothing has to be transferred, so it only records
 // the destination in each copy's Placement.Goal.
 func (ed *transferEditor) moveStatelessGroup(g *ColocationGroup, to Host, c MoveCopy) *topology.Rejected {
-	key, copies := topology.CopyKey{c.App, c.N}, ed.state.copiesOf(g)
+	key, copies := topology.CopyKey{App: c.App, N: c.N}, ed.state.copiesOf(g)
 	switch {
 	case c.Empty || c.Restore:
 		return reject(topology.RejectInvalid, "move copy %s: %s has no data", key, g)

@@ -227,7 +227,7 @@ func (ed *homeEditor) checkSpecKeepsVolumeData(app intent.App) *topology.Rejecte
 		for _, h := range e.Homes[:min(len(e.Homes), app.Copies())] {
 			if h.N >= app.Copies() {
 				return reject(topology.RejectInvalid, "apply app %s: peers have the numbers 0 to %d, so the data of %s would be left; set count to at least %d",
-					app.Name, app.Copies()-1, topology.CopyKey{app.Name, h.N}, h.N+1)
+					app.Name, app.Copies()-1, topology.CopyKey{App: app.Name, N: h.N}, h.N+1)
 			}
 		}
 	}
@@ -299,7 +299,7 @@ func (ed *homeEditor) trimCopiesForLowerCount(next *App, before App) {
 
 	slices.Sort(wanted)
 	for _, n := range wanted[count:] {
-		ed.tx.unplace(topology.CopyKey{next.Spec.Name, n})
+		ed.tx.unplace(topology.CopyKey{App: next.Spec.Name, N: n})
 		next.StoppedCopies = addOrRemoveSorted(next.StoppedCopies, n, false)
 	}
 }

@@ -229,7 +229,7 @@ func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
 	w, obs := newWorld(t), imageHosts()
 	w.Enrol("arm", "old")
 	w.Put(NewApp("shop", 1, imaged("1", "")))
-	for _, why := range []any{planner.Explain(w.State, obs, CopyKey{"shop", 0}), planner.Decide(w.State, obs).Unplaced} {
+	for _, why := range []any{planner.Explain(w.State, obs, CopyKey{App: "shop", N: 0}), planner.Decide(w.State, obs).Unplaced} {
 		mustSay(t, fmt.Sprint(why), "of the architecture arm64", "unable to run images")
 	}
 }

@@ -122,7 +122,7 @@ func (a App) mirrorAssignments() (list []MirrorOrder) {
 
 	volumes := spec.VolumeDirs(a.Spec)
 	for _, h := range a.Homes {
-		key := topology.CopyKey{a.Spec.Name, h.N}
+		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
 		if backup.AtHome() {
 			list = append(list, MirrorOrder{Copy: key, Home: h.Host, Data: h.Data, Volumes: volumes, Backup: backup, Requested: h.Requested})
 		}

@@ -81,7 +81,7 @@ func (t *txn) forgetFailedMoves(app string) {
 
 // recordMoveOutcome records the failed start that sends a copy back. Any other move begins without earlier failures.
 func (ed *transferEditor) recordMoveOutcome(c MoveCopy) *topology.Rejected {
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	switch {
 	case c.Failed != "":
 		p, placed := ed.state.Placement(key)

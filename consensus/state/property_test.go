@@ -91,7 +91,7 @@ func drawCommand(t *rapid.T) Command {
 	case 12:
 		c.Place = &UpdatePlacements{
 			Put:    rapid.SliceOfN(rapid.Custom(drawPlacement), 0, 3).Draw(t, "put"),
-			Remove: []CopyKey{{names.Draw(t, "app"), numbers.Draw(t, "n")}},
+			Remove: []CopyKey{{App: names.Draw(t, "app"), N: numbers.Draw(t, "n")}},
 		}
 	case 14:
 		c.RecordRuns = &RecordRuns{Runs: []RunRecord{{
@@ -175,7 +175,7 @@ func drawObservations(t *rapid.T) Observations {
 		o.ImageArch = rapid.SampledFrom([]string{"amd64", "amd64", "arm64", ""}).Draw(t, "arch")
 		o.NoImages = o.ImageArch == ""
 		for _, app := range []string{"a", "b"} {
-			o.Copies[CopyKey{app, rapid.IntRange(0, 2).Draw(t, "n")}] = CopyObs{
+			o.Copies[CopyKey{App: app, N: rapid.IntRange(0, 2).Draw(t, "n")}] = CopyObs{
 				CopyFacts: CopyFacts{Generation: rapid.Uint64Range(0, 30).Draw(t, "generation"), Ready: rapid.Bool().Draw(t, "ready"), Failed: rapid.IntRange(0, 4).Draw(t, "failed") == 0, Done: rapid.Uint64Range(0, 30).Draw(t, "done"), State: rapid.SampledFrom([]CopyState{CopyRunning, CopyStopped, CopyFailed, "odd"}).Draw(t, "state")},
 				ReadyFor:  time.Hour, Age: time.Hour,
 			}
@@ -241,7 +241,7 @@ func TestRandomCommandsKeepInvariants(t *testing.T) {
 				}
 			}
 			planner.Status(s, obs)
-			planner.Explain(s, obs, CopyKey{"a", 0})
+			planner.Explain(s, obs, CopyKey{App: "a", N: 0})
 			planner.Plan(s, obs, WhatIf{Lose: []string{"a"}, Drain: []string{"b"}})
 		}
 		checkInvariants(t, s)
@@ -337,12 +337,12 @@ func checkInvariants(t *rapid.T, s *State) {
 }
 
 func TestCopyKeyIsEncodedAndParsedAsText(t *testing.T) {
-	data, err := json.Marshal(Move{Copy: CopyKey{"web", 2}, From: "h1", To: "h2", Reason: "r"})
+	data, err := json.Marshal(Move{Copy: CopyKey{App: "web", N: 2}, From: "h1", To: "h2", Reason: "r"})
 	if want := `{"copy":"web/2","from":"h1","to":"h2","reason":"r"}`; err != nil || string(data) != want {
 		t.Errorf("%s, %v; want %s", data, err, want)
 	}
 	var k CopyKey
-	if err := k.UnmarshalText([]byte("web/2")); err != nil || k != (CopyKey{"web", 2}) {
+	if err := k.UnmarshalText([]byte("web/2")); err != nil || k != (CopyKey{App: "web", N: 2}) {
 		t.Errorf("%v, %v", k, err)
 	}
 	for _, bad := range []string{"", "web", "/2", "web/", "web/-1", "web/x"} {

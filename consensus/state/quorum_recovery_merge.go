@@ -23,7 +23,7 @@ type quorumRecoveryMerger struct {
 }
 
 func (m *quorumRecoveryMerger) recordAdoption(kind topology.AdoptionKind, name, host string) {
-	if x := (topology.Adoption{kind, name, host}); !slices.Contains(m.adoptions, x) {
+	if x := (topology.Adoption{Kind: kind, Name: name, Host: host}); !slices.Contains(m.adoptions, x) {
 		m.adoptions = append(m.adoptions, x)
 	}
 }
@@ -371,7 +371,7 @@ func (m *quorumRecoveryMerger) finishFullyCopiedMoves(survivingHost Survivor, lo
 		}
 		app, _ := m.state.App(o.App)
 		old, _ := app.DataLocation(o.N)
-		if key := (topology.CopyKey{o.App, o.N}); old.Data.ID < o.ID {
+		if key := (topology.CopyKey{App: o.App, N: o.N}); old.Data.ID < o.ID {
 			app.Homes = app.withHome(Home{
 				N: o.N, Host: survivingHost.Name, HostID: survivingHost.ID,
 				Data: Data{ID: o.ID, Origin: DataMoved}, Checkpoint: Checkpoint{Filled: old.Checkpoint.Filled},

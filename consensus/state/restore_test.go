@@ -202,7 +202,7 @@ func TestCorruptOrTruncatedSnapshotFileIsRefused(t *testing.T) {
 func FuzzReadBackup(f *testing.F) {
 	s, _ := seeded(f)
 	var file bytes.Buffer
-	if err := (Backup{State: s, Seen: Observations{Hosts: map[string]HostObs{"h1": {Copies: map[CopyKey]CopyObs{{"web", 1}: {}}}}}}).Write(&file); err != nil {
+	if err := (Backup{State: s, Seen: Observations{Hosts: map[string]HostObs{"h1": {Copies: map[CopyKey]CopyObs{{App: "web", N: 1}: {}}}}}}).Write(&file); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(file.Bytes()[SnapshotHeader : file.Len()-32])

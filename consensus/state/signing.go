@@ -141,7 +141,7 @@ func (kr *keyring) refuseUnsigned(spec intent.App) (list []topology.Refusal) {
 	digests := packagesNeedingSignature(spec)
 	for _, digest := range digests {
 		if kr.trustedKeyThatSignedAll(digest) == "" {
-			list = append(list, topology.Refusal{spec.Name, digest, fmt.Sprintf(
+			list = append(list, topology.Refusal{App: spec.Name, Package: digest, Reason: fmt.Sprintf(
 				"package %s is not signed by a key that this mesh trusts (%s), and signatures are required; sign it and say ganglion artifact sign %s --signature FILE",
 				shortDigest(digest), kr.policy.keyNames(), digest)})
 		}

@@ -141,7 +141,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *topology.Rejected {
 		return unknownApp("move", c.App)
 	}
 
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	host, ok := ed.state.hosts.Get([]byte(c.Host))
 	switch {
 	case !ok:
@@ -199,7 +199,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *topology.Rejected {
 // with its data has left the mesh, or belonged to the mesh that a snapshot came from. If c.Empty is set and the target host
 // already has a copy, the old data is simply forgotten.
 func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *topology.Rejected {
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	old, hadData := e.DataLocation(c.N)
 	indexOnTarget := slices.IndexFunc(e.Homes, func(h Home) bool { return h.IsOn(host) })
 	switch {
@@ -210,7 +210,7 @@ func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *t
 	case !hadData || !ed.state.DataHostIsGone(old):
 	case c.Restore && indexOnTarget >= 0:
 		return reject(topology.RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host",
-			key, host.Name, topology.CopyKey{c.App, e.Homes[indexOnTarget].N})
+			key, host.Name, topology.CopyKey{App: c.App, N: e.Homes[indexOnTarget].N})
 	case c.Restore:
 		return ed.reassignForManualRestore(e, host, key)
 	case c.Empty && indexOnTarget >= 0:
@@ -265,7 +265,7 @@ func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key t
 // moveUnplaced moves a copy that has no placement to another host, either by transferring its data or by leaving the data
 // behind.
 func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *topology.Rejected {
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	old, ok := e.DataLocation(c.N)
 	switch {
 	case !ok:

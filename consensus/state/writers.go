@@ -11,7 +11,7 @@ import (
 
 // beginFileTransfer begins to copy the directory of a copy without volumes to the host that the copy is about to move to.
 func (ed *transferEditor) beginFileTransfer(c MoveCopy) *topology.Rejected {
-	key := topology.CopyKey{c.App, c.N}
+	key := topology.CopyKey{App: c.App, N: c.N}
 	p, _ := ed.state.Placement(key)
 	transfer := AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: p.Host, To: c.Host, Files: true}}
 	_, targetExists := ed.state.Host(c.Host)
@@ -62,7 +62,7 @@ func (ed *transferEditor) forgetLastHosts(g *ColocationGroup) {
 	for _, name := range g.Apps {
 		app, _ := ed.state.App(name)
 		for n := range app.LastHosts { // order does not matter
-			ed.tx.setLastHost(topology.CopyKey{name, n}, "")
+			ed.tx.setLastHost(topology.CopyKey{App: name, N: n}, "")
 		}
 	}
 }

@@ -199,7 +199,7 @@ func TrialOf(in intent.Intents) api.TrialRequest {
 	}
 	for _, a := range in.Apps {
 		for _, r := range a.Reflexes {
-			req.Rules = append(req.Rules, api.TrialRule{a.Name, r})
+			req.Rules = append(req.Rules, api.TrialRule{App: a.Name, Reflex: r})
 		}
 	}
 	return req

@@ -377,7 +377,7 @@ func (mgr *replicaManager) maintainStream(ctx context.Context, nc *nats.Conn, in
 	}
 
 	// Change the bounds or add replicas only if a majority of the voters answers and agrees.
-	boundsMatch := events.StreamBounds{info.Config.MaxAge, info.Config.MaxBytes} == r.Bounds
+	boundsMatch := events.StreamBounds{Age: info.Config.MaxAge, Bytes: info.Config.MaxBytes} == r.Bounds
 	if boundsMatch && info.Config.Replicas >= min(r.Voters, server.StreamMaxReplicas) {
 		return nil
 	}

@@ -67,6 +67,7 @@ func (f Filter) Pattern() string {
 	return f.String()
 }
 
+// MatchTokens reports whether the tokens of a pattern match those of a subject.
 func MatchTokens(pattern, tokens []string) bool {
 	for i, p := range pattern {
 		if p == ">" {

@@ -58,15 +58,15 @@ type versionHistory struct {
 	hanging                   uint64
 }
 
-// ErrorRateTracker finds failing versions in a series of readings of the ingress's counts. The zero value is ready.
-type ErrorRateTracker struct {
+// Tracker finds failing versions in a series of readings of the ingress's counts. The zero value is ready.
+type Tracker struct {
 	lastReading []api.Traffic
 	hasBaseline bool
 	histories   map[appVersion]*versionHistory
 }
 
 // Add records a reading of the ingress's counts. The first reading only sets the baseline.
-func (t *ErrorRateTracker) Add(reading []api.Traffic, now time.Time) {
+func (t *Tracker) Add(reading []api.Traffic, now time.Time) {
 	tracks := map[appVersion]*versionHistory{}
 	for _, delta := range api.TrafficSince(t.lastReading, reading) {
 		if key := (appVersion{delta.App, delta.Version}); t.hasBaseline && delta.Version != "" { // requests without a version reached no copy
@@ -111,7 +111,7 @@ func (h *versionHistory) add(delta api.Traffic, now time.Time) {
 }
 
 // forgetFailures makes the count of the apps' failed requests begin anew.
-func (t *ErrorRateTracker) forgetFailures(apps []string) {
+func (t *Tracker) forgetFailures(apps []string) {
 	for key, h := range t.histories {
 		if slices.Contains(apps, key.app) {
 			*h = versionHistory{lastSuccess: h.lastSuccess}
@@ -120,7 +120,7 @@ func (t *ErrorRateTracker) forgetFailures(apps []string) {
 }
 
 // Reports returns the versions whose requests mostly fail, by app.
-func (t *ErrorRateTracker) Reports() (list []peerapi.FailingReport) {
+func (t *Tracker) Reports() (list []peerapi.FailingReport) {
 	for _, key := range slices.SortedFunc(maps.Keys(t.histories), func(a, b appVersion) int {
 		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.version, b.version))
 	}) {
@@ -143,7 +143,7 @@ type TrafficHealth struct {
 
 // TrafficHealth summarises the latest request counts: which app versions are failing, which apps work, and which copies the
 // ingress has ejected. Pass the time at which those counts were read.
-func (t *ErrorRateTracker) TrafficHealth(now time.Time) TrafficHealth {
+func (t *Tracker) TrafficHealth(now time.Time) TrafficHealth {
 	f := TrafficHealth{Failing: t.Reports()}
 	for key, tr := range t.histories {
 		if now.Sub(tr.lastSuccess) < successValidity {
@@ -164,9 +164,9 @@ func (t *ErrorRateTracker) TrafficHealth(now time.Time) TrafficHealth {
 	return f
 }
 
-// ErrorRateMonitor runs a ErrorRateTracker while this host has an ingress with routes. All exported fields are required.
+// Monitor runs a ErrorRateTracker while this host has an ingress with routes. All exported fields are required.
 // It is safe for concurrent use.
-type ErrorRateMonitor struct {
+type Monitor struct {
 	Routed  func() bool
 	Changed chan struct{} // signals that the routes or their copies have changed; capacity 1
 	Read    func(context.Context) ([]api.Traffic, error)
@@ -181,8 +181,8 @@ type ErrorRateMonitor struct {
 }
 
 // Run reads the ingress's counts periodically until ctx ends.
-func (m *ErrorRateMonitor) Run(ctx context.Context) error {
-	var t ErrorRateTracker
+func (m *Monitor) Run(ctx context.Context) error {
+	var t Tracker
 	var due <-chan time.Time
 	var eagerUntil time.Time
 	var hadNoCopy []string // at the last reading
@@ -200,7 +200,7 @@ func (m *ErrorRateMonitor) Run(ctx context.Context) error {
 		}
 
 		if !m.Routed() {
-			t, due = ErrorRateTracker{}, nil
+			t, due = Tracker{}, nil
 			m.setTrafficHealth(TrafficHealth{})
 			continue
 		}
@@ -221,7 +221,7 @@ func (m *ErrorRateMonitor) Run(ctx context.Context) error {
 	}
 }
 
-func (m *ErrorRateMonitor) setTrafficHealth(next TrafficHealth) {
+func (m *Monitor) setTrafficHealth(next TrafficHealth) {
 	m.mu.Lock()
 	changed := len(next.Failing) != len(m.health.Failing) || !slices.Equal(next.Outliers, m.health.Outliers)
 	m.health = next
@@ -232,7 +232,7 @@ func (m *ErrorRateMonitor) setTrafficHealth(next TrafficHealth) {
 }
 
 // TrafficHealth returns the last result of ErrorRateTracker.TrafficHealth. The caller must not change it.
-func (m *ErrorRateMonitor) TrafficHealth() TrafficHealth {
+func (m *Monitor) TrafficHealth() TrafficHealth {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.health

@@ -44,7 +44,7 @@ func TestTrackerReportsHowLongMostRequestsHaveBeenFailing(t *testing.T) {
 			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1},
 		}, 240},
 	} {
-		var tracker ErrorRateTracker
+		var tracker Tracker
 		now, sum := time.Unix(1e9, 0), api.Traffic{App: "web", Version: "v1", Codes: map[int]uint64{500: 1000}} // before the agent's start
 		tracker.Add([]api.Traffic{sum}, now)
 		for _, s := range c.steps {
@@ -66,7 +66,7 @@ func TestTrackerReportsHowLongMostRequestsHaveBeenFailing(t *testing.T) {
 }
 
 func TestOnlyARecentSuccessCountsAsServing(t *testing.T) {
-	var tracker ErrorRateTracker
+	var tracker Tracker
 	now := time.Unix(1e9, 0)
 	serves := func(after time.Duration, good, bad uint64) bool {
 		now = now.Add(after)
@@ -91,7 +91,7 @@ func TestOnlyARecentSuccessCountsAsServing(t *testing.T) {
 }
 
 func TestFailuresOfALostCopyAreForgotten(t *testing.T) {
-	var tracker ErrorRateTracker
+	var tracker Tracker
 	now := time.Now()
 	for _, failed := range []uint64{0, 158} {
 		tracker.Add([]api.Traffic{{App: "web", Version: "v1", Codes: map[int]uint64{502: failed}}}, now)

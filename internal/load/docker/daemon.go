@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// DockerAwaitsSocketActivation reports whether Docker's socket listens on this machine while no daemon runs. Any request would then make
+// AwaitsSocketActivation reports whether Docker's socket listens on this machine while no daemon runs. Any request would then make
 // systemd start the daemon, and with it the containers that have restart: always.
-func DockerAwaitsSocketActivation(lookupEnv func(string) (string, bool)) bool {
+func AwaitsSocketActivation(lookupEnv func(string) (string, bool)) bool {
 	host, _ := lookupEnv("DOCKER_HOST")
 	context, _ := lookupEnv("DOCKER_CONTEXT")
 	socket, local := strings.CutPrefix(cmp.Or(host, "unix:///run/docker.sock"), "unix://")

@@ -14,7 +14,7 @@ func TestSocketActivatedDockerIsDetectedAsAsleep(t *testing.T) {
 	tiertest.Heavy(t, "runs pgrep")
 	socket := filepath.Join(t.TempDir(), "docker.sock")
 	sleeps := func(host string) bool {
-		return DockerAwaitsSocketActivation(func(key string) (string, bool) { return map[string]string{"DOCKER_HOST": host}[key], true })
+		return AwaitsSocketActivation(func(key string) (string, bool) { return map[string]string{"DOCKER_HOST": host}[key], true })
 	}
 	if sleeps("unix://"+socket) || sleeps("ssh://builder") {
 		t.Error("there is no local socket to wake it")

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
+// The limits of an image.
 const (
 	MaxLayers    = 256 // layers of an image for one platform
 	MaxPlatforms = 8

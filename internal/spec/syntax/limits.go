@@ -8,12 +8,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-const MaxName = 63 // bytes of any name
-
-const MaxText = 1 << 10 // bytes of a path, user, signal and the like
+// The limits of the strings in a declaration.
+const (
+	MaxName = 63      // bytes of any name
+	MaxText = 1 << 10 // bytes of a path, user, signal and the like
+)
 
 var nameForm = lazyregexp.New(`^[a-z0-9][a-z0-9-]{0,62}$`)
 
+// DigestForm matches the digest of a package.
 var DigestForm = lazyregexp.New(`^sha256:[0-9a-f]{64}$`)
 
 // CheckName returns an error if s is not a valid name for an app, a port, a reflex, a host or a mesh.

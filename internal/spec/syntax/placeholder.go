@@ -2,6 +2,7 @@ package syntax
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -37,6 +38,7 @@ func Expand(s string, value func(name string) (string, error)) (string, error) {
 	return ExpandWith(s, CheckPlaceholder, value)
 }
 
+// ExpandWith is Expand for another set of placeholders, whose names check accepts.
 func ExpandWith(s string, check func(name string) error, lookup func(name string) (string, error)) (string, error) {
 	var out strings.Builder
 	for {
@@ -105,4 +107,38 @@ const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME
 // PortEnv is the environment variable that carries the port of that name.
 func PortEnv(port string) string {
 	return "PORT_" + strings.ToUpper(strings.ReplaceAll(port, "-", "_"))
+}
+
+// The placeholders in the body of a Notify.
+const (
+	PlaceholderNotifyText  = "notify.text"  // the whole message
+	PlaceholderNotifyTitle = "notify.title" // the first line of the message
+	PlaceholderNotifyState = "notify.state" // critical, warning, resolved, test or alive
+	PlaceholderNotifyMesh  = "notify.mesh"
+)
+
+// CheckNotifyPlaceholder returns an error unless ${name} is a valid placeholder in Notify.Body.
+func CheckNotifyPlaceholder(name string) error {
+	names := []string{PlaceholderNotifyText, PlaceholderNotifyTitle, PlaceholderNotifyState, PlaceholderNotifyMesh}
+	if slices.Contains(names, name) {
+		return nil
+	}
+	return fmt.Errorf("unknown placeholder %s: the body of a notify has ${%s}", Quote("${"+name+"}"), strings.Join(names, "}, ${"))
+}
+
+// The placeholders in the body of a webhook, besides PlaceholderHostName.
+const (
+	PlaceholderReflexName   = "reflex.name"
+	PlaceholderReflexTarget = "reflex.target" // the target that the reflex fired for, such as "copy:web/2" or "host"
+	PlaceholderReflexFacts  = "reflex.facts"  // the values that the condition read
+	PlaceholderReflexResult = "reflex.result" // the result of the action before the webhook: "ok", or its error
+)
+
+// CheckBodyPlaceholder returns an error unless ${name} is a valid placeholder in the body of a reflex's webhook action.
+func CheckBodyPlaceholder(name string) error {
+	names := []string{PlaceholderHostName, PlaceholderReflexName, PlaceholderReflexTarget, PlaceholderReflexFacts, PlaceholderReflexResult}
+	if slices.Contains(names, name) {
+		return nil
+	}
+	return fmt.Errorf("unknown placeholder %s: the body of a webhook has ${%s}", Quote("${"+name+"}"), strings.Join(names, "}, ${"))
 }

@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -40,3 +41,11 @@ func StopSignal(s string) (name string, number int) {
 	}
 	return "", 0
 }
+
+// signals lists the signals that a reflex can send. StopSignal accepts more for stopping a copy.
+var signals = []string{
+	"SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGABRT", "SIGWINCH", "SIGCONT", "SIGKILL",
+}
+
+// Signals returns the names of the signals that a declaration may ask for.
+func Signals() []string { return slices.Clone(signals) }

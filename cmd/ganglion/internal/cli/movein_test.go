@@ -368,7 +368,7 @@ func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
 
 	movingShop(t, func(e standIn) {
 		e.env["DOCKER_HOST"] = "unix://" + socket
-		if !docker.DockerAwaitsSocketActivation(func(key string) (string, bool) { return e.env[key], true }) {
+		if !docker.AwaitsSocketActivation(func(key string) (string, bool) { return e.env[key], true }) {
 			e.t.Skip("needs a Linux on which no dockerd runs")
 		}
 		e.expect(exitFailed, "plan --copy-data", "docker is stopped, and a question would start it")
