@@ -3,6 +3,8 @@ package topology
 import (
 	"cmp"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -224,4 +226,19 @@ type Failover struct {
 	WaitsForData bool `json:"waits_for_data,omitempty"`
 	// MirrorAfterMS, if set, is how long the copy waits for its host before it starts from its mirror.
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
+}
+
+// HiddenFiles describes a new volume whose path has files on some hosts. The app would start without them.
+type HiddenFiles struct {
+	App    string   `json:"app"`
+	Volume string   `json:"volume"`
+	Path   string   `json:"path"`
+	Hosts  []string `json:"hosts"`
+}
+
+// String returns the warning, with its remedy.
+func (h HiddenFiles) String() string {
+	hosts := strings.Join(h.Hosts[:min(len(h.Hosts), 3)], ", ")
+	return h.App + ": volume " + h.Volume + " starts empty, and hides the files in " + strconv.Quote(h.Path) + " on " + hosts +
+		"; to bring them in, stop their program, and run apply --copy-data on that host"
 }

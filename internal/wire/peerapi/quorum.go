@@ -13,3 +13,12 @@ type Survey struct {
 	LogTerm uint64 `json:"log_term,omitempty"`
 	LogEnd  uint64 `json:"log_end,omitempty"`
 }
+
+// VoterRequest is the body of POST /v1/voter. The leader asks a host to start its Raft server, so that it can be added
+// to the quorum, or to stop a server that is no longer in the quorum.
+type VoterRequest struct {
+	Run    bool   `json:"run"`
+	Term   uint64 `json:"term"`             // Raft term of the leader that sends the request
+	Server string `json:"server,omitempty"` // id of the Raft server to end
+	Seal   []byte `json:"seal"`             // the mesh's signature over these fields and the host's name
+}

@@ -2,6 +2,27 @@ package topology
 
 import "time"
 
+// ChoreKind names a recurring maintenance task that the leader runs on a backup repository.
+type ChoreKind string
+
+// The recurring tasks that the leader runs on a backup target.
+const (
+	ChoreCheck ChoreKind = "check" // remove old backups, and check the repository
+	ChoreMesh  ChoreKind = "mesh"  // back up the mesh's own snapshot
+)
+
+// LoadResult is the outcome of the last load of a dump into an app.
+type LoadResult struct {
+	Number uint64 `json:"number,omitempty"` // the state revision at which the load of the dump began
+	Why    string `json:"why,omitempty"`    // why the load of the dump failed; empty if it succeeded
+}
+
+// LoadStatus describes the last finished load of a dump into an app, and the load in progress.
+type LoadStatus struct {
+	LoadResult
+	RunsIn string `json:"runs_in,omitempty"` // name of the copy in which a dump load is running; empty if there is none
+}
+
 // ProofStatus is the state of the proofs of a copy's backups.
 type ProofStatus struct {
 	RunsOn string `json:"runs_on,omitempty"` // the host on which a proof is running now

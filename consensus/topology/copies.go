@@ -12,17 +12,6 @@ type CopyKey struct {
 	N   int    `json:"n"`
 }
 
-// Drain is the drain state of a host.
-type Drain string
-
-// The drain states. A draining host becomes drained when nothing is placed on
-// it.
-const (
-	DrainNone     Drain = "none"
-	DrainDraining Drain = "draining"
-	DrainDrained  Drain = "drained"
-)
-
 // String returns the name as users see it: "web/2".
 func (k CopyKey) String() string { return k.App + "/" + strconv.Itoa(k.N) }
 
@@ -57,4 +46,28 @@ type Move struct {
 type Unplaced struct {
 	Copy   CopyKey `json:"copy"`
 	Reason string  `json:"reason"`
+}
+
+// CopyState is the lifecycle state of a copy, as users see it.
+type CopyState string
+
+// The states of a copy.
+const (
+	CopyPending  CopyState = "pending"
+	CopyFetching CopyState = "fetching"
+	CopyStarting CopyState = "starting"
+	CopyRunning  CopyState = "running"
+	CopyBackoff  CopyState = "backoff"
+	CopyStopping CopyState = "stopping"
+	CopyStopped  CopyState = "stopped"
+	CopyFailed   CopyState = "failed"
+	CopyLost     CopyState = "lost"
+)
+
+// Unfit is a host on which a replacement or a moved copy failed.
+type Unfit struct {
+	Host    string `json:"host"`
+	Version string `json:"version"`
+	Index   uint64 `json:"index"`
+	Why     string `json:"why,omitempty"` // the cause, if a move or a drain had brought the copy there
 }

@@ -29,3 +29,14 @@ func (c Cordon) Describe() string {
 	}
 	return "its agent finds it unfit" // a cause that only a later release knows
 }
+
+// Drain is the drain state of a host.
+type Drain string
+
+// The drain states. A draining host becomes drained when nothing is placed on
+// it.
+const (
+	DrainNone     Drain = "none"
+	DrainDraining Drain = "draining"
+	DrainDrained  Drain = "drained"
+)
