@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -60,7 +61,7 @@ func (m *meshMember) backupRepository(ctx context.Context, target state.TargetOr
 // when they were killed, as with an earlier agent. Such a lock blocks other hosts, and only this host knows that its owner
 // is gone. The first rounds follow each other closely, because a new agent has to wait for the secrets of a target.
 func (m *meshMember) removeLocksOfKilledRestics(ctx context.Context) error {
-	for wait := time.Second; sleep.For(ctx, wait); wait = min(2*wait, time.Minute) {
+	for round := 0; sleep.For(ctx, doubling.Nth(round, time.Second, time.Minute)); round++ {
 		if !restic.HasKilledRuns(m.store.path(dirRestic)) {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -180,8 +181,7 @@ func (t *failureTracker) newlyFailed(members []Member) bool {
 // fullJitter returns a random delay whose upper bound doubles with each attempt, so that
 // many hosts do not all retry at once when their seed returns.
 func fullJitter(attempt int, maxDelay time.Duration) time.Duration {
-	upper := firstRetryDelay << min(attempt, 16)
-	return rand.N(min(upper, maxDelay)) + 1
+	return rand.N(doubling.Nth(attempt, firstRetryDelay, maxDelay)) + 1
 }
 
 // join tries the addresses in turn until one answers, and reports whether one did. After a success, this host knows

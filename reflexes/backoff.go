@@ -2,6 +2,8 @@ package reflexes
 
 import (
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // targetState holds the back-off and the health of one target of actions. All rules that act on the target share it.
@@ -68,10 +70,10 @@ func (t *targetState) nextRestartAllowed(jitterSeed uint64) Uptime {
 // to 50%. At maxBackoff it shortens it by at most 2.5%, so that a copy in a long crash loop is not restarted needlessly
 // often.
 func backoff(streak int, jitter float64) time.Duration {
-	if streak > 16 || firstBackoff<<(streak-1) >= maxBackoff {
+	wait := doubling.Nth(streak-1, firstBackoff, maxBackoff)
+	if wait == maxBackoff {
 		return maxBackoff - time.Duration(jitter*float64(maxBackoff)/40)
 	}
-	wait := firstBackoff << (streak - 1)
 	return wait - time.Duration(jitter*float64(wait)/2)
 }
 

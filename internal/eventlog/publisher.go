@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -167,7 +168,7 @@ func (p *Publisher) Reconnect() {
 // backoff returns a jittered wait, so that the agents do not all reconnect at once when a
 // server comes back.
 func (p *Publisher) backoff(attempt int) time.Duration {
-	limit := min(p.cfg.RetryMax, 500*time.Millisecond<<min(attempt, 10))
+	limit := doubling.Nth(attempt, 500*time.Millisecond, p.cfg.RetryMax)
 	return limit/4 + rand.N(limit*3/4+1)
 }
 

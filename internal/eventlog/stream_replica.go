@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -180,12 +181,12 @@ func (mgr *replicaManager) runSession(ctx context.Context) error {
 	}
 
 	// Check rarely while the stream is healthy, and with a short backoff otherwise.
-	for backoff := 100 * time.Millisecond; !mgr.mustStopJetStream(); backoff = min(2*backoff, 2*time.Second) {
+	for round := 0; !mgr.mustStopJetStream(); round++ {
 		err := mgr.reconcile(ctx, inner)
 		mgr.lastErr.Store(&err)
 		wait := sleep.UntilNextTick(streamCheckInterval)
 		if mgr.meta.Load() == nil || !mgr.report.Load().Whole || errors.Is(err, errNoAnswer) || hasJetStreamErrorCode(err, codeUnavailable) {
-			wait = backoff
+			wait = doubling.Nth(round, 100*time.Millisecond, 2*time.Second)
 		}
 		select {
 		case <-ctx.Done():

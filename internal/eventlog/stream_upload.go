@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -84,7 +85,7 @@ func (s *Stream) Run(ctx context.Context) error {
 			attempt = 0
 		}
 		s.cfg.Logger.Debug("events: not feeding the stream", "err", err)
-		most := min(30*time.Second, 500*time.Millisecond<<min(attempt, 10))
+		most := doubling.Nth(attempt, 500*time.Millisecond, 30*time.Second)
 		sleep.For(ctx, most/4+rand.N(most*3/4))
 	}
 	return nil

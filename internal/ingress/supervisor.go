@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -294,7 +294,7 @@ func (s *processSupervisor) pushConfigToProcess(ctx context.Context) error {
 	if s.working.acceptsConnections() || a.Why != "" {
 		s.working.fault = a.Why
 	}
-	if s.retry = sleep.Doubled(s.retry, firstRetry, maxRetry); s.working.acceptsConnections() {
+	if s.retry = doubling.Next(s.retry, firstRetry, maxRetry); s.working.acceptsConnections() {
 		s.retry = 0
 	}
 	return err

@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/live/decide"
 	"github.com/ganglion-mesh/ganglion/internal/live/samples"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
@@ -226,7 +226,7 @@ func (w *programWorker) rerunIfInputChanged(
 		}
 
 		if w.failure = w.runOnce(ctx, p, view); w.failure != nil {
-			w.backoff = sleep.Doubled(w.backoff, firstRetry, maxRetry)
+			w.backoff = doubling.Next(w.backoff, firstRetry, maxRetry)
 			w.retryAt = time.Now().Add(w.backoff)
 			return nil, w.failure
 		}

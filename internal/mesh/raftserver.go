@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -210,7 +211,7 @@ func (s *LocalRaftServer) Run(ctx context.Context) error {
 		case e := <-finish:
 			e.reply <- cmp.Or(s.failure(), consensus.ErrStopped) // the server ended before the request arrived
 		case <-reopenTimer:
-			wait = min(2*wait, reopenMax)
+			wait = doubling.Next(wait, reopenMin, reopenMax)
 			if !errors.Is(s.failure(), syscall.ENOSPC) || consensus.HasFreeSpace(s.dir) {
 				s.Reopen()
 			}

@@ -1,6 +1,10 @@
 package mesh
 
-import "time"
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
+)
 
 const (
 	// The report interval grows by heartbeatPerHost for each host, which limits a whole mesh to 100 reports a second. It is
@@ -46,7 +50,7 @@ func (t AdaptiveTiming) Heartbeat() time.Duration {
 // RetryDelay returns the mean pause before a retry, after the given number of consecutive failures.
 func (t AdaptiveTiming) RetryDelay(failures int) time.Duration {
 	first := max(t.ScaleByLoad(retryFirst), t.ScaleByHostCount(retryFirstPerHost))
-	return min(first<<min(max(failures-1, 0), 8), max(first, t.ScaleByHostCount(retryLastPerHost)), maxRetry)
+	return doubling.Nth(failures-1, first, min(max(first, t.ScaleByHostCount(retryLastPerHost)), maxRetry))
 }
 
 // ExtraReportTimeout returns the time to add to a report's timeout, which grows with the mesh. The leader of a large mesh is sometimes

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/firewall"
@@ -69,7 +70,7 @@ func (f *firewallSyncer) run(ctx context.Context, d *ServiceDirectory) {
 			if f.syncOnce(ctx, network, s.observer.Name, backoff > 0) {
 				backoff = 0
 			} else {
-				backoff = sleep.Doubled(backoff, failureRetry, maxFirewallRetry)
+				backoff = doubling.Next(backoff, failureRetry, maxFirewallRetry)
 				retry = time.After(backoff)
 			}
 			if !sleep.For(ctx, firewallSyncGap) {

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/link"
@@ -61,7 +62,7 @@ func (p *linkProbe) run(ctx context.Context) {
 				return
 			}
 			note, err := p.probe(ctx, s, peers, faults > 0)
-			due, retry, backoff = false, nil, sleep.Doubled(backoff, checkGap, retrySpare)
+			due, retry, backoff = false, nil, doubling.Next(backoff, checkGap, retrySpare)
 			switch {
 			case err != nil: // no other host could send the probe
 				retry = time.After(backoff)

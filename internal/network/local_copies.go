@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/network/kernel"
@@ -149,7 +149,7 @@ func (i *localCopyInspector) inspectIfDue(c copies.CopyReport, last portInspecti
 			next = inspectPorts(c, ownAddr(i.self), sockets)
 		}
 		if len(next.open) < len(c.Ports) {
-			next.pause = sleep.Doubled(last.pause, minInspectionDelay, maxInspectionDelay)
+			next.pause = doubling.Next(last.pause, minInspectionDelay, maxInspectionDelay)
 			next.due = now.Add(next.pause)
 		}
 		if last.pid == c.Pid && (!slices.Equal(next.open, last.open) || !maps.Equal(next.loopback, last.loopback)) {

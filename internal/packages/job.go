@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
@@ -46,7 +47,7 @@ func (j *fetchJob) run(ctx context.Context) {
 			j.manager.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
 		}
 		sleep.For(ctx, sleep.Jitter(wait))
-		wait = min(2*wait, retryMax)
+		wait = doubling.Next(wait, retryMin, retryMax)
 	}
 }
 

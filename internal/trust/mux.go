@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // MuxConfig configures a Mux. Listener and TLS are required.
@@ -145,7 +147,8 @@ func (m *Mux) Run(ctx context.Context) error {
 // file descriptors, it backs off and retries.
 func (m *Mux) acceptLoop(ctx context.Context) error {
 	const maxPause = time.Second
-	pause := 5 * time.Millisecond
+	const firstPause = 5 * time.Millisecond
+	pause := firstPause
 	for {
 		raw, err := m.cfg.Listener.Accept()
 		if err != nil {
@@ -157,10 +160,10 @@ func (m *Mux) acceptLoop(ctx context.Context) error {
 			case <-time.After(pause):
 			case <-ctx.Done():
 			}
-			pause = min(2*pause, maxPause)
+			pause = doubling.Next(pause, firstPause, maxPause)
 			continue
 		}
-		pause = 5 * time.Millisecond
+		pause = firstPause
 		m.startHandshake(ctx, raw)
 	}
 }

@@ -1,6 +1,10 @@
 package workload
 
-import "time"
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
+)
 
 const firstBackoff = time.Second
 
@@ -86,9 +90,9 @@ func maxBackoff(p Policy, jitter float64) time.Duration {
 
 // exponentialBackoff returns the wait before the next restart, given the number of consecutive restarts so far.
 func exponentialBackoff(streak int, p Policy, jitter float64) time.Duration {
-	if streak > 30 || firstBackoff<<(streak-1) >= p.BackoffMax {
+	wait := doubling.Nth(streak-1, firstBackoff, p.BackoffMax)
+	if wait == p.BackoffMax {
 		return maxBackoff(p, jitter)
 	}
-	wait := firstBackoff << (streak - 1)
 	return wait - time.Duration(jitter*float64(wait)/2)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Outcome is the result of one probe.
@@ -180,7 +181,7 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	// Probe often until the first success, so that a copy that is up after 300 ms is ready then, and not a whole check
 	// interval later.
 	if (!c.passed || p.Selects != "" && !c.selected) && c.tries < 16 {
-		c.due = now.Add(min(p.Every, firstProbeInterval<<(c.tries-1)))
+		c.due = now.Add(doubling.Nth(c.tries-1, firstProbeInterval, p.Every))
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // senseRunner runs one sense for as long as its values are needed, and restarts it after a failure. The restart delay
@@ -63,7 +65,7 @@ func (r *senseRunner) run(ctx context.Context) {
 		case <-wait.C:
 		}
 		wait.Stop()
-		retryDelay = min(2*retryDelay, maxRetryDelay)
+		retryDelay = doubling.Next(retryDelay, firstRetryDelay, maxRetryDelay)
 	}
 }
 

@@ -3,6 +3,8 @@ package leader
 import (
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 const (
@@ -26,7 +28,7 @@ type raftStartStopAttempts struct {
 }
 
 func (a raftStartStopAttempts) nextAskAt() time.Time {
-	return a.last.Add(min(firstAskDelay<<min(a.times-1, 10), maxAskDelay))
+	return a.last.Add(doubling.Nth(a.times-1, firstAskDelay, maxAskDelay))
 }
 
 // shouldSendRequest reports whether to ask a host now, and records the request. The back-off resets when a

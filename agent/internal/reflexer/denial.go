@@ -3,6 +3,7 @@ package reflexer
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -45,7 +46,7 @@ func (d *deniedActionBackoff) add(err *permitDeniedError, now reflexes.Uptime) {
 	if err.noToken {
 		first = noTokenBackoff
 	}
-	d.last, d.until = *err, now+min(first<<min(d.times, 6), maxDenialBackoff)
+	d.last, d.until = *err, now+doubling.Nth(d.times, first, maxDenialBackoff)
 	d.times++
 }
 

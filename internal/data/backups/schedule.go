@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 )
 
@@ -40,7 +41,7 @@ func maintenanceStatusOf(t state.BackupTarget, now time.Time) (list []api.Backup
 		case last.Late:
 			last.LateSince = planned.Add(lateAfter)
 		case last.Why != "": // estimate the time of the first failure from the doubling delays between retries
-			last.LateSince = last.Tried.Add(firstRetry - firstRetry<<min(max(c.Failures-1, 0), 10))
+			last.LateSince = last.Tried.Add(firstRetry - doubling.Nth(c.Failures-1, firstRetry, 1024*firstRetry))
 		}
 	}
 	return list
@@ -59,7 +60,7 @@ func nextMaintenanceTime(task state.Chore, schedule string, now time.Time) time.
 	case task.Failures == 0:
 		return tried
 	}
-	retry := tried.Add(min(firstRetry<<min(task.Failures-1, 10), longestRetry))
+	retry := tried.Add(doubling.Nth(task.Failures-1, firstRetry, longestRetry))
 	return slices.MinFunc([]time.Time{retry, nextScheduled(schedule, tried)}, time.Time.Compare)
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 const (
@@ -43,12 +43,12 @@ func (b *backoff) nextWait(err error, initialSync bool, elapsed, interval time.D
 		b.costly = retrySoon
 		return b.costly
 	case isPersistentFailure(err):
-		b.costly = sleep.Doubled(b.costly, max(retryLater, elapsed), usual)
+		b.costly = doubling.Next(b.costly, max(retryLater, elapsed), usual)
 		return b.costly
 	case errors.Is(err, transfer.ErrOnSourceHost):
-		b.costly = sleep.Doubled(b.costly, retrySoon, usual)
+		b.costly = doubling.Next(b.costly, retrySoon, usual)
 		return b.costly
 	}
-	b.cheap = sleep.Doubled(b.cheap, retrySoon, retryLater)
+	b.cheap = doubling.Next(b.cheap, retrySoon, retryLater)
 	return min(b.cheap, interval)
 }

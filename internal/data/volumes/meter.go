@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -148,7 +149,7 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 			maxInterval = maxVolumeMeasureInterval
 		}
 		a.nextDue = now.Add(max(min(a.interval, maxInterval), measureTimeShare*now.Sub(scanStart)))
-		a.interval = min(2*a.interval, maxInterval)
+		a.interval = doubling.Next(a.interval, measureEvery, maxInterval)
 		if budget <= 0 {
 			break
 		}

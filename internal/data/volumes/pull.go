@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -220,7 +221,7 @@ func (t *inboundTransfer) handleFailure(instruction state.TransferOrder, err err
 		t.updateStatus(func(o *state.TransferObs) { o.Why = why })
 	}
 	delay = t.retry
-	t.retry = min(2*t.retry, maxRetry)
+	t.retry = doubling.Next(t.retry, firstRetry, maxRetry)
 	return delay
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Bounds of the delay before a server is restarted because its JetStream has failed. The delay doubles, because each restart
@@ -87,7 +87,7 @@ func (j *jetStreamControl) recordFailure(err error) {
 	if time.Since(j.retryAt) > replicaRetryMax {
 		j.wait = 0 // JetStream has worked for a long time, so reset the backoff
 	}
-	j.wait = sleep.Doubled(j.wait, replicaRetry, replicaRetryMax)
+	j.wait = doubling.Next(j.wait, replicaRetry, replicaRetryMax)
 	j.retryAt = time.Now().Add(j.wait)
 }
 

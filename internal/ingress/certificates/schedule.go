@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 const (
@@ -136,11 +137,11 @@ func nextRenewalInfoTime(c state.Certificate, last time.Time) time.Time {
 func backoff(f state.CertificateFailure, validated bool) time.Duration {
 	switch {
 	case !validated:
-		return min(firstRetry<<min(f.Count-1, 10), longestRetry)
+		return doubling.Nth(f.Count-1, firstRetry, longestRetry)
 	case f.Validations > 50:
 		return 12 * time.Hour
 	}
-	return min(15*time.Second<<(2*min(f.Validations-1, 4)), time.Hour)
+	return doubling.Nth(2*(f.Validations-1), 15*time.Second, time.Hour)
 }
 
 // attemptFailure is the outcome of an attempt that brought no certificate.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Error describes a recovered panic. It omits the panic's value, which may quote a declaration, unless the value is a
@@ -127,4 +127,4 @@ const (
 )
 
 // NextRetry returns the retry pause that follows a pause of d.
-func NextRetry(d time.Duration) time.Duration { return sleep.Doubled(d, FirstRetry, LastRetry) }
+func NextRetry(d time.Duration) time.Duration { return doubling.Next(d, FirstRetry, LastRetry) }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 const (
@@ -20,7 +22,7 @@ func (b *Backoff) Reset() { b.ceiling = 0 }
 
 // Next returns the next pause: a random duration below a ceiling that doubles with each call.
 func (b *Backoff) Next() time.Duration {
-	b.ceiling = Doubled(b.ceiling, backoffMin, backoffMax)
+	b.ceiling = doubling.Next(b.ceiling, backoffMin, backoffMax)
 	return backoffMin/2 + rand.N(b.ceiling)
 }
 
@@ -29,9 +31,3 @@ func (b *Backoff) Wait(ctx context.Context) bool { return For(ctx, b.Next()) }
 
 // Jitter returns a random duration between 0.5 and 1.5 times d.
 func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
-
-// Doubled returns the next pause of an exponential back-off: twice the last one, clamped to the range [first, longest]. Pass
-// 0 as last to get the first pause.
-func Doubled(last, first, longest time.Duration) time.Duration {
-	return min(max(2*last, first), longest)
-}

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -190,7 +191,7 @@ func (mgr *Manager) retryPause(rounds int) time.Duration {
 	pace := mgr.cfg.Mesh.Pace
 	longest := min(max(pace.ScaleByLoad(retryLast), pace.ScaleByHostCount(retryPerHost)), retryLimit)
 	first := max(pace.ScaleByLoad(retryFirst), pace.ScaleByHostCount(spreadPerHost))
-	return sleep.Jitter(min(first<<min(rounds, 10), longest))
+	return sleep.Jitter(doubling.Nth(rounds, first, longest))
 }
 
 // requestKeysFromVoters makes one attempt to get an up-to-date certificate and gossip keys. It tries the local Raft server

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -264,7 +264,7 @@ func (t *Tracker) ScheduleNextPost(now time.Time, alertDelay time.Duration, deli
 		t.retry, t.nextPost = 0, now.Add(min(alertDelay/2, maxGap))
 		return
 	}
-	t.retry = sleep.Doubled(t.retry, firstRetry, maxRetry)
+	t.retry = doubling.Next(t.retry, firstRetry, maxRetry)
 	t.nextPost = now.Add(t.retry)
 }
 

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Path is a network route from one host to the copies of another. A host probes a path only after something has failed on
@@ -191,7 +193,7 @@ func (m *PathMonitor) RecordProbeResult(p Path, answered bool, now time.Time) {
 
 	if answered {
 		if r.misses >= silentMisses {
-			r.watchUntil = now.Add(min(firstHold<<min(r.outages-1, 8), longestHold))
+			r.watchUntil = now.Add(doubling.Nth(r.outages-1, firstHold, longestHold))
 		}
 		r.misses, r.answered = 0, now
 		return

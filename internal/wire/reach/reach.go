@@ -11,6 +11,8 @@ import (
 	"hash/fnv"
 	"slices"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Port is one of the ports by which hosts reach each other.
@@ -220,7 +222,7 @@ func (p *PortProbeTracker) RecordProbeResult(target Try, ok bool, now time.Time)
 	if !ok {
 		r.failed = before.failed + 1
 		r.known = before.known || r.isClosed(target.Port)
-		r.next = now.Add(min(firstRetry<<min(before.failed, 8), maxRetry))
+		r.next = now.Add(doubling.Nth(before.failed, firstRetry, maxRetry))
 	}
 	p.records[target] = r
 	return r.isClosed(target.Port) != before.isClosed(target.Port) || r.known != before.known, r.isClosed(target.Port)

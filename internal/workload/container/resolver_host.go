@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/inotify"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
@@ -104,7 +104,7 @@ func (h *Host) KeepResolverFilesUpdated(ctx context.Context, log *slog.Logger) {
 		if wait == 0 {
 			log.Warn("the hosts file of a copy is out of date", "error", err)
 		}
-		wait = sleep.Doubled(wait, firstNamesRetry, maxNamesRetry)
+		wait = doubling.Next(wait, firstNamesRetry, maxNamesRetry)
 		retry = time.After(wait)
 	}
 }

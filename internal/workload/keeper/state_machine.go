@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -175,7 +176,7 @@ func (m *stateMachine) backOff(now, ran time.Duration) {
 	}
 	var wait time.Duration
 	if m.failures > 0 {
-		wait = min(time.Second<<min(m.failures-1, 10), maxBackoff)
+		wait = doubling.Nth(m.failures-1, time.Second, maxBackoff)
 	}
 	m.failures++
 	m.scheduleStart(now, wait)
@@ -292,7 +293,7 @@ func (m *stateMachine) pollForExitIfDue(now time.Duration, pollAction processAct
 	}
 
 	m.checkAt = now + m.checkDelay
-	m.checkDelay = min(2*m.checkDelay, maxCheckDelay)
+	m.checkDelay = doubling.Next(m.checkDelay, firstCheckDelay, maxCheckDelay)
 	if pollAction == actionKill && now >= m.lease.Deadline {
 		m.killed = true
 	}

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/priority"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
@@ -132,7 +132,7 @@ func (h *pauseHelper) watchExit(first Process) error {
 
 // pauseAllProcesses pauses all requested processes, and polls until none of them is running.
 func (h *pauseHelper) pauseAllProcesses() error {
-	for delay := time.Duration(0); ; delay = sleep.Doubled(delay, firstPollDelay, maxPollDelay) {
+	for delay := time.Duration(0); ; delay = doubling.Next(delay, firstPollDelay, maxPollDelay) {
 		if err := h.waitForEndOfPause(delay); err != nil {
 			return err
 		}

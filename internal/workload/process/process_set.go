@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
@@ -136,7 +137,7 @@ func (s *processSet) killAndWait(ctx context.Context) error {
 
 // poll calls done with growing pauses until it returns true or ctx ends.
 func poll(ctx context.Context, done func() (bool, error)) error {
-	for pause := firstPollDelay; ; pause = min(2*pause, maxPollDelay) {
+	for pause := firstPollDelay; ; pause = doubling.Next(pause, firstPollDelay, maxPollDelay) {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // maxEnviron bounds how much of a process's environment is read.
@@ -28,7 +30,7 @@ const (
 // retries, because the environment is empty or unreadable during an exec.
 func ReadEnviron(pid int) (env []byte, err error) {
 	begun := time.Now()
-	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
+	for try := 0; ; try++ {
 		env, err = readEnvironOnce(pid)
 		retryFor := time.Duration(0)
 		switch {
@@ -40,7 +42,7 @@ func ReadEnviron(pid int) (env []byte, err error) {
 		if time.Since(begun) >= retryFor {
 			return env, err
 		}
-		<-time.After(pause)
+		<-time.After(doubling.Nth(try, time.Millisecond, 20*time.Millisecond))
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 )
 
@@ -98,10 +99,11 @@ func (b *bus) readSignals(conn pid1.Conn) {
 	}
 	b.deliverSignals(conn)
 
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+	for try := 0; ; try++ {
 		if _, err := b.connection(); err == nil || errors.Is(err, ErrClosed) {
 			return
 		}
+		pause := doubling.Nth(try, 5*time.Millisecond, time.Second)
 		b.log.Warn("PID 1 has dropped the connection", "retry_in", pause)
 		select {
 		case <-b.closed:
@@ -249,7 +251,7 @@ func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.O
 	defer cancel()
 
 	repeatable := method != pid1.OfManager+"StartTransientUnit" && method != pid1.OfManager+"KillUnit"
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+	for try := 0; ; try++ {
 		conn, err := b.connection()
 		if err == nil {
 			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
@@ -263,7 +265,7 @@ func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.O
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(pause):
+		case <-time.After(doubling.Nth(try, 5*time.Millisecond, 200*time.Millisecond)):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 )
 
 // Source identifies a health check that can cordon this host. If several checks fail, the first in the list below is
@@ -65,7 +66,7 @@ func (s *State) UpdateCordon(now time.Time, limits Limits) (current api.Cordon, 
 		s.current = fault
 	case wasUnfit:
 		s.current = api.Cordon{Cause: topology.CordonReturning}
-		s.holdUntil = now.Add(min(firstHold<<min(s.episodes-1, 16), longestHold))
+		s.holdUntil = now.Add(doubling.Nth(s.episodes-1, firstHold, longestHold))
 	case !now.Before(s.holdUntil):
 		s.current = api.Cordon{}
 	}
