@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -58,7 +58,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	tags[mesh.TagArch] = m.cfg.seams().Architecture()
 	if m.cfg.Version != "" {
 		// truncated, because all gossip tags together must fit in 512 bytes
-		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "")
+		tags[mesh.TagVersion] = clip.Prefix(m.cfg.Version, 48)
 	}
 	if m.self.Worker() {
 		tags[mesh.TagWorker] = "1"

@@ -3,7 +3,8 @@ package reflexes
 import (
 	"cmp"
 	"slices"
-	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Result is how an action ended.
@@ -95,7 +96,7 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 		detail = agentEndedDetail
 	}
 	ok := r == Succeeded
-	e.journal.add(JournalRecord{Kind: RecordResult, Act: actionID, At: now, Boot: e.config.Boot, OK: ok, NotDone: r >= NotDone, Detail: truncate(detail)})
+	e.journal.add(JournalRecord{Kind: RecordResult, Act: actionID, At: now, Boot: e.config.Boot, OK: ok, NotDone: r >= NotDone, Detail: clip.To(detail, maxDetail)})
 	if action.target != nil && action.target.activeAction == actionID {
 		action.target.activeAction, action.target.actor, action.target.lastAction = 0, nil, now
 	}
@@ -113,7 +114,7 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	if r == Failed {
-		inst.failure = inst.currentStep().text + " failed: " + truncate(detail)
+		inst.failure = inst.currentStep().text + " failed: " + clip.To(detail, maxDetail)
 	} else if inst.currentStep().locksTarget() {
 		inst.failure = ""
 	}
@@ -179,10 +180,5 @@ func (e *Engine) endInterruptedActions(now Uptime) {
 }
 
 // truncate shortens a detail for a record. The event carries the full text.
-func truncate(detail string) string {
-	const most = 512
-	if len(detail) <= most {
-		return detail
-	}
-	return strings.ToValidUTF8(detail[:most], "") + "…"
-}
+// maxDetail is how many bytes of an action's result the journal and the events keep.
+const maxDetail = 512

@@ -9,10 +9,10 @@ import (
 )
 
 // Clip shortens a text that is stored or shown. The result is valid UTF-8.
-func Clip(s string) string { return strings.ToValidUTF8(clip.To(s, 500), "") }
+func Clip(s string) string { return clip.Valid(clip.To(s, 500)) }
 
 // clipReason shortens a stored reason to MaxReason bytes of valid UTF-8.
-func clipReason(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxReason)], "") }
+func clipReason(s string) string { return clip.Prefix(s, MaxReason) }
 
 // DataSize formats a number of bytes in decimal units, as in "1.5 GB".
 func DataSize(n int64) string {

@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Problem is one thing wrong in a file. Line and Column count from 1; Column
@@ -61,7 +63,7 @@ type sourceFile struct {
 func (f *sourceFile) addf(at hcl.Range, format string, args ...any) {
 	f.problems = append(f.problems, Problem{
 		File: at.Filename, Line: at.Start.Line, Column: at.Start.Column,
-		Why:     truncate(oneLine(fmt.Sprintf(format, args...)), maxWhy),
+		Why:     clip.Runes(oneLine(fmt.Sprintf(format, args...)), maxWhy),
 		Snippet: snippet(f.src, at),
 	})
 }
@@ -93,13 +95,6 @@ func (f *sourceFile) sortedError() error {
 
 // maxWhy limits the characters of one message, since it may quote the user's text.
 const maxWhy = 300
-
-func truncate(s string, maxRunes int) string {
-	if utf8.RuneCountInString(s) <= maxRunes {
-		return s
-	}
-	return string([]rune(s)[:maxRunes]) + "…"
-}
 
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {
@@ -133,5 +128,5 @@ func snippet(src []byte, at hcl.Range) string {
 	width := min(max(utf8.RuneCountInString(string(src[start:end])), 1), most)
 	gutter := fmt.Sprintf("%5d | ", at.Start.Line)
 	mark := strings.Repeat(" ", len(gutter)-2) + "| " + strings.Repeat(" ", utf8.RuneCountInString(indent)) + strings.Repeat("^", width)
-	return gutter + strings.TrimRight(truncate(line, most), " ") + "\n" + mark
+	return gutter + strings.TrimRight(clip.Runes(line, most), " ") + "\n" + mark
 }

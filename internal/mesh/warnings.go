@@ -97,9 +97,7 @@ func WarningsFromTexts(kind api.TroubleKind, texts ...string) (notes []api.Note)
 // their number and length.
 func FormatWarnings(warnings []api.Note) (shown []api.Note, line string) {
 	for _, n := range warnings {
-		if r := []rune(n.Text); len(r) > maxWarningSize {
-			n.Text = string(r[:maxWarningSize-3]) + "..."
-		}
+		n.Text = clip.Runes(n.Text, maxWarningSize)
 		n.Kind, n.App = api.TroubleKind(clip.Text(string(n.Kind))), clip.Text(n.App)
 		if n.Text != "" && len(shown) < maxWarnings && !slices.ContainsFunc(shown, func(o api.Note) bool { return o.Text == n.Text }) {
 			shown = append(shown, n)

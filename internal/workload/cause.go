@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -208,11 +208,7 @@ func stripPrefixesAndTruncate(line string) string {
 	if rest := line[len(interpreterPrefix().FindString(line)):]; !strings.HasPrefix(rest, "line ") {
 		line = rest
 	}
-	line = strings.TrimSpace(strings.TrimPrefix(line, "Error: "))
-	if utf8.RuneCountInString(line) > maxCauseRunes {
-		line = string([]rune(line)[:maxCauseRunes-1]) + "…"
-	}
-	return line
+	return clip.Runes(strings.TrimSpace(strings.TrimPrefix(line, "Error: ")), maxCauseRunes)
 }
 
 // messageOfJSONLine returns "MESSAGE: ERROR" for a JSON log line. It returns any other line unchanged.

@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Probe checks a copy once, and returns nil if the copy passes. A Probe returns when ctx ends, is safe for concurrent
@@ -141,10 +142,7 @@ func firstLine(out []byte) string {
 		if line = printableLine(line); line == "" {
 			continue
 		}
-		if r := []rune(line); len(r) > most {
-			line = string(r[:most]) + "…"
-		}
-		return line
+		return clip.Runes(line, most)
 	}
 	return ""
 }

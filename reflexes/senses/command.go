@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -107,7 +108,7 @@ func (c *Command) readingsFromResult(r CommandResult) []reflexes.Reading {
 	if r.Exited {
 		status = reflexes.Int(int64(r.Status))
 	}
-	if line := clipTextValue(firstLine(r.Stdout)); succeeded && line != "" {
+	if line := clip.Prefix(firstLine(r.Stdout), maxTextValue); succeeded && line != "" {
 		text = reflexes.Text(line)
 		if v, err := strconv.ParseFloat(line, 64); err == nil && !math.IsInf(v, 0) && !math.IsNaN(v) {
 			value = reflexes.Float(v)
@@ -130,14 +131,8 @@ func errorValue(message string) reflexes.Value {
 	for line := range strings.Lines(message) {
 		last = cmp.Or(printableLine(line), last)
 	}
-	return reflexes.Text(clipTextValue(last))
+	return reflexes.Text(clip.Prefix(last, maxTextValue))
 }
 
-// clipTextValue cuts a line to the size of a text value.
-func clipTextValue(line string) string {
-	const most = 256
-	if len(line) > most {
-		return strings.ToValidUTF8(line[:most], "")
-	}
-	return line
-}
+// maxTextValue is the size of a text value in bytes.
+const maxTextValue = 256

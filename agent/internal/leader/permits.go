@@ -3,7 +3,6 @@ package leader
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
@@ -125,7 +124,7 @@ func (l *Leader) commitAction(ctx context.Context, req peerapi.PermitRequest, gr
 	if err != nil {
 		return err
 	}
-	cmd.RequestID, cmd.By = "act/"+a.Host+"/"+req.Key, strings.ToValidUTF8(clip.Text(a.Why), "")
+	cmd.RequestID, cmd.By = "act/"+a.Host+"/"+req.Key, clip.Valid(clip.Text(a.Why))
 	res, err := node.Apply(ctx, cmd)
 	if err == nil && res.Err != nil {
 		return mesh.Rejection(res.Err)

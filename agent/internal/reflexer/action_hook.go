@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
@@ -108,5 +109,5 @@ func stripControlChars(out []byte) string {
 			return -1
 		}
 		return r
-	}, strings.ToValidUTF8(string(out), "")))
+	}, clip.Valid(string(out))))
 }

@@ -199,11 +199,7 @@ func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 // commandText formats a command for an event.
 func commandText(command []string) string {
 	const most = 1 << 10
-	text := strings.Join(command, " ")
-	if len(text) > most {
-		text = text[:most] + "…"
-	}
-	return strings.ToValidUTF8(text, "?")
+	return clip.To(strings.ToValidUTF8(strings.Join(command, " "), "?"), most)
 }
 
 // drainFor is how long to wait for further output after a command has ended. A leftover process may hold the stream open.

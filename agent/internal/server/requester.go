@@ -77,7 +77,7 @@ func requesterOf(r *http.Request) string {
 	case c.origin() == callerLocal && strings.HasPrefix(named, callerLocal) && isPlainName(named, maxSocketUser):
 		return named
 	}
-	return strings.ToValidUTF8(clip.Text(c.origin()), "")
+	return clip.Valid(clip.Text(c.origin()))
 }
 
 // setCallerHeaders sets the headers of req, a request to another host, that name the original caller of r.

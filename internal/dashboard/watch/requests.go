@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
@@ -128,10 +129,7 @@ func Output(ctx context.Context, mesh *client.Client, target string, query clien
 		}
 		var lines []OutputLine
 		for text := range strings.Lines(chunk.Data + chunk.Error) {
-			if len(text) > maxOutputLine {
-				text = text[:maxOutputLine] + "…"
-			}
-			lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(text), chunk.Error != "", chunk.Start})
+			lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(clip.To(text, maxOutputLine)), chunk.Error != "", chunk.Start})
 		}
 		if len(lines) > 0 && !yield(lines) {
 			break

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -76,12 +77,8 @@ func (r Repository) annotateAndRedact(op string, e *Error) error {
 // oneLine turns an error message into a single line without control characters. A long message is shortened in the middle,
 // because the root cause is usually at the end.
 func oneLine(s string) string {
-	const half = 200
 	s = strings.Join(strings.FieldsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == ' ' }), " ")
-	if len(s) > 2*half {
-		s = s[:half] + "…" + s[len(s)-half:]
-	}
-	return strings.ToValidUTF8(s, "")
+	return clip.Valid(clip.Middle(s, 400))
 }
 
 // errorPatterns maps the messages of restic, ssh and the storage servers to kinds of failures, the most specific first.

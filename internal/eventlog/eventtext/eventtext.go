@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // phrases holds the wording of each kind of event. ${key} is a field of the event's data, ${it}
@@ -113,9 +115,7 @@ func Of(e events.Event) Text {
 	if why := cmp.Or(f["reason"], f["error"]); why != "" && f["on_request"] != "true" {
 		text += ": " + why
 	}
-	if text = strings.Join(strings.Fields(text), " "); len(text) > Max {
-		text = strings.ToValidUTF8(text[:Max], "") + "…"
-	}
+	text = clip.To(textfile.OneLine(text), Max)
 
 	t := Text{Sentence: strings.TrimSuffix(text, "."), App: f["app"]}
 	switch area, _, _ := strings.Cut(e.Subject, "/"); area {

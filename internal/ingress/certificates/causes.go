@@ -15,6 +15,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -112,8 +113,5 @@ func innermostMessage(err error) string {
 // sanitizeLine turns text from a CA or a hook into one short line without control characters.
 func sanitizeLine(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
-	if len(text) > maxQuote { // cut out the middle, because the end of an error names its cause
-		text = text[:maxQuote/2] + "…" + text[len(text)-maxQuote/2:]
-	}
-	return strings.ToValidUTF8(text, "")
+	return clip.Valid(clip.Middle(text, maxQuote))
 }

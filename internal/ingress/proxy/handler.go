@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const (
@@ -88,7 +90,7 @@ func (e *exchange) redirectOrigin(name string, route *Route) string {
 
 // logAccess writes the request's line in the access log. It leaves out the query, which often holds a token.
 func (e *exchange) logAccess() {
-	clipped := func(s string) string { return s[:min(len(s), maxLogged)] }
+	clipped := func(s string) string { return clip.Prefix(s, maxLogged) }
 	e.server.log.Info("request", "client", e.peer.client, "method", clipped(e.request.Method),
 		"host", clipped(e.request.Host), "path", clipped(e.request.URL.EscapedPath()),
 		"status", cmp.Or(e.client.status, http.StatusOK), "bytes", e.client.written, "ms", time.Since(e.begun).Milliseconds(), "app", e.target.app)

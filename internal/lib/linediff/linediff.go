@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/aymanbagabas/go-udiff"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // Limits on the size of a diff.
@@ -29,9 +31,7 @@ func Lines(before, after string) []string {
 		lines = append(lines[:MaxLines], fmt.Sprintf("… and %d more lines", more))
 	}
 	for i, line := range lines {
-		if runes := []rune(line); len(runes) > maxWidth {
-			lines[i] = string(runes[:maxWidth]) + "…"
-		}
+		lines[i] = clip.Runes(line, maxWidth)
 	}
 	return lines
 }

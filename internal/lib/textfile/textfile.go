@@ -14,6 +14,8 @@ import (
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const bom = "\ufeff"
@@ -130,9 +132,7 @@ func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
 // QuoteArgForMessage shortens and quotes an argument for a one-line message.
 func QuoteArgForMessage(arg string) string {
-	if r := []rune(arg); len(r) > 80 {
-		arg = string(r[:80]) + "…"
-	}
+	arg = clip.Runes(arg, 80)
 	if arg == "" || strings.ContainsFunc(arg, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"'\$`, r) }) {
 		return strconv.Quote(arg)
 	}

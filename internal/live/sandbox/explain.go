@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -57,10 +58,7 @@ func summarizeStderr(stderr string) string {
 
 func toShortLine(text string) string {
 	text = textfile.Escaped(textfile.OneLine(strings.ReplaceAll(strings.TrimSpace(text), "\n", " | ")))
-	if len(text) > maxSummary {
-		return strings.ToValidUTF8(text[:maxSummary], "") + "..."
-	}
-	return text
+	return clip.To(text, maxSummary)
 }
 
 // firstUserCodeFrame returns the first frame of a Go trace that is in package main, or in a module other than

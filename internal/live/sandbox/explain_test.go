@@ -26,7 +26,7 @@ main.main()
 	}{
 		{3 << 8, "", "it exited with status 3"},
 		{1 << 8, "\nfirst\n\x1b[2Jsecond\n", `it exited with status 1: first | \x1b[2Jsecond`},
-		{1 << 8, "x" + strings.Repeat("é", 1<<20), "it exited with status 1: x" + strings.Repeat("é", 149) + "..."},
+		{1 << 8, "x" + strings.Repeat("é", 1<<20), "it exited with status 1: x" + strings.Repeat("é", 149) + "…"},
 		{
 			2 << 8, "log\n" + trace,
 			"it exited with status 2: panic: runtime error: invalid memory address or nil pointer dereference (in sites.(*Site).Count at count.go:3)",

@@ -9,6 +9,7 @@ import (
 	"cel.dev/cel-go/cel"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -106,9 +107,7 @@ func asError(src string, issues *cel.Issues) error {
 		}
 	}
 	e.Why, _, _ = strings.Cut(e.Why, "\n")
-	if len(e.Why) > 200 {
-		e.Why = strings.ToValidUTF8(e.Why[:200], "") + "…"
-	}
+	e.Why = clip.To(e.Why, 200)
 	return e
 }
 

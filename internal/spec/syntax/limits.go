@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -37,7 +38,7 @@ func CheckName(s string) error {
 func Quote(s string) string {
 	const maxLen = 40
 	if len(s) > maxLen {
-		return strconv.Quote(s[:maxLen]) + "…"
+		return strconv.Quote(clip.Prefix(s, maxLen)) + "…"
 	}
 	return strconv.Quote(s)
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // commandTimeout bounds each command. It is long because the scripts of a package wait for the agent to start.
@@ -44,10 +47,5 @@ func execute(ctx context.Context, argv ...string) (string, error) {
 
 // tailAsOneLine returns the end of a text as one line.
 func tailAsOneLine(text string) string {
-	const longest = 240
-	line := strings.Join(strings.Fields(text), " ")
-	if len(line) > longest {
-		line = "…" + strings.ToValidUTF8(line[len(line)-longest:], "")
-	}
-	return line
+	return clip.Tail(textfile.OneLine(text), 240)
 }

@@ -57,7 +57,7 @@ func TestCommandsOfOtherToolsGetHints(t *testing.T) {
 		"status --all":                      "ganglion status lists all apps",
 		"status web --since 5m":             "ganglion logs, events and reflex history take --since",
 		"rm we\tb":                          `use ganglion delete we b`,
-		"rm " + strings.Repeat("x", 10_000): "use ganglion delete " + strings.Repeat("x", 80) + "…",
+		"rm " + strings.Repeat("x", 10_000): "use ganglion delete " + strings.Repeat("x", 79) + "…",
 	} {
 		got := invocation{}.run(t, strings.Fields(typed)...)
 		if got.code != exitUsage || !strings.Contains(got.firstLine(), want) || got.out != "" {

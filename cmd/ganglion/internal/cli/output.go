@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // outputFormat is the value of the -o flag.
@@ -129,19 +131,11 @@ func (t *table) fitLastColumn(n int, line []string, width []int, columns int) (c
 
 	cells = slices.Clone(line)
 	if freeWidth >= minReasonWidth {
-		cells[last] = truncate(line[last], freeWidth)
+		cells[last] = clip.Runes(line[last], freeWidth)
 		return cells, ""
 	}
 	cells[last] = ""
-	return cells, "  " + truncate(line[last], columns-2)
-}
-
-// truncate shortens s to at most the given number of characters, ending in an ellipsis.
-func truncate(s string, maxLen int) string {
-	if r := []rune(s); len(r) > maxLen {
-		return string(r[:max(maxLen-1, 0)]) + "…"
-	}
-	return s
+	return cells, "  " + clip.Runes(line[last], columns-2)
 }
 
 // terminalWidth returns the width of the terminal, or 0 without one.

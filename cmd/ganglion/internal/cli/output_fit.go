@@ -3,6 +3,8 @@ package cli
 import (
 	"slices"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 // truncatableColumns are the table columns that hold lists or free text. Other columns hold names and addresses, which are
@@ -49,7 +51,7 @@ func (t *table) truncatedRows(columns int) [][]string {
 		rows[n] = slices.Clone(row)
 		for i, cell := range row {
 			if slices.Contains(truncatableColumns, t.head[i]) {
-				rows[n][i] = truncate(cell, width[i])
+				rows[n][i] = clip.Runes(cell, width[i])
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -95,10 +96,10 @@ func orElse(s, otherwise string) string {
 
 // truncateUnlessWide shortens a table cell to at most the given number of characters, unless wide output was requested.
 func truncateUnlessWide(s string, maxLen int, wide bool) string {
-	if r := []rune(s); !wide && len(r) > maxLen {
-		return string(r[:maxLen-1]) + "…"
+	if wide {
+		return s
 	}
-	return s
+	return clip.Runes(s, maxLen)
 }
 
 func reflexShowCommand(c *cli) *cobra.Command {

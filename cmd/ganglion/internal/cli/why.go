@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
@@ -108,5 +109,5 @@ func eventLineForTerminal(c *cli, e events.Event, wide bool) string {
 		text = strconv.Quote(textfile.OneLine(reason)) // quote the reason, which may contain output of the copy
 	}
 	e.Data = nil
-	return truncate(eventLine(&plain, e, false), c.terminalWidth()) + "\n  " + truncate(text, c.terminalWidth()-2)
+	return clip.Runes(eventLine(&plain, e, false), c.terminalWidth()) + "\n  " + clip.Runes(text, c.terminalWidth()-2)
 }
