@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 )
 
 // atIdlePriority runs its arguments at the lowest priority. Linux shares the CPU between sessions
@@ -46,7 +48,7 @@ func (r runner) step(ctx context.Context, argv ...string) (ok bool) {
 	c, err := measure(cmd)
 	r.report.spent(r.stage, c)
 	if err != nil {
-		r.report.fail(failure{name: err.Error(), text: out.String(), repeat: shellWords(argv)})
+		r.report.fail(failure{name: err.Error(), text: out.String(), repeat: shellquote.Join(argv...)})
 	}
 	return err == nil
 }
@@ -58,7 +60,7 @@ func (r runner) output(ctx context.Context, argv ...string) (string, error) {
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", shellWords(argv), err, &errs)
+		return "", fmt.Errorf("%s: %w: %s", shellquote.Join(argv...), err, &errs)
 	}
 	return strings.TrimSuffix(string(out), "\n"), nil
 }

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
@@ -42,7 +43,7 @@ func (o origin) repeat(test string) string {
 	for i, name := range levels {
 		levels[i] = "^" + regexp.QuoteMeta(name) + "$"
 	}
-	return o.command + " " + shellWords([]string{"-run", strings.Join(levels, "/"), "./" + o.dir})
+	return o.command + " " + shellquote.Join("-run", strings.Join(levels, "/"), "./"+o.dir)
 }
 
 type failure struct{ name, text, repeat string }
@@ -242,15 +243,4 @@ func (r *report) logs(file, line string) bool {
 	lines := strings.Split(string(source), "\n")
 	n, _ := strconv.Atoi(line)
 	return n >= 1 && n <= len(lines) && logCall.MatchString(lines[n-1])
-}
-
-// shellWords quotes a command line for a shell.
-func shellWords(argv []string) string {
-	words := slices.Clone(argv)
-	for i, w := range words {
-		if strings.ContainsAny(w, " \t\"'$^\\|&;()<>{}[]*?!#`") {
-			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
 }

@@ -24,7 +24,7 @@ func TestFailedRollbackSuggestsRestoringTheBackupBeforeTheUpdate(t *testing.T) {
 		CopyFacts: CopyFacts{Failed: true},
 	}}}
 	st := AppStatus{App: "db", State: AppDegraded}
-	if a.addMigrationHint(&st); !st.Migrated || !strings.HasSuffix(st.Why, "ganglion backup restore db --at '2026-03-01T12:00:00Z'") {
+	if a.addMigrationHint(&st); !st.Migrated || !strings.HasSuffix(st.Why, "ganglion backup restore db --at 2026-03-01T12:00:00Z") {
 		t.Errorf("%+v", st)
 	}
 

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 )
 
 // MaxListed is the number of names that a sentence lists.
@@ -67,14 +68,7 @@ func JoinSentences(first, second string) string { return strings.TrimSpace(first
 // FormatCommand returns a ganglion command line that is safe to paste into a shell. Arguments come from other hosts, so it
 // quotes those that are not plain names.
 func FormatCommand(args ...string) string {
-	line := "ganglion"
-	for _, arg := range args {
-		if arg == "" || strings.Trim(arg, "abcdefghijklmnopqrstuvwxyz0123456789-/.=") != "" {
-			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-		}
-		line += " " + arg
-	}
-	return line
+	return shellquote.Join(append([]string{"ganglion"}, args...)...)
 }
 
 // escapes matches the colour and cursor codes of a terminal.

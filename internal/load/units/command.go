@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -74,24 +74,11 @@ func joinCommands(list []command) ([]string, error) {
 		if slices.ContainsFunc(c.words, func(w string) bool { return strings.Contains(w, "${"+syntax.SecretPlaceholder) }) {
 			return nil, fmt.Errorf("%s=: one of several commands has a password; put the commands into a script that reads its variable", c.key)
 		}
-		words := make([]string, len(c.words))
-		for n, word := range c.words {
-			words[n] = quoteForShell(word)
-		}
-		if lines[i] = strings.Join(words, " "); c.mayFail {
+		if lines[i] = shellquote.Join(c.words...); c.mayFail {
 			lines[i] += " || true"
 		}
 	}
 	return []string{"/bin/sh", "-ec", strings.Join(lines, "; ")}, nil
-}
-
-var plainWord = lazyregexp.New(`^[A-Za-z0-9_./:,+@-]+$`)
-
-func quoteForShell(word string) string {
-	if plainWord().MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // commandsOf returns the commands of a key. A word that is only a semicolon separates two.

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -47,11 +48,8 @@ type Script struct {
 
 // encode returns the script and its arguments as the single line that remoteCommand reads.
 func (s Script) encode() string {
-	words := []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH; export LC_ALL=C; set --"}
-	for _, arg := range s.Args {
-		words = append(words, "'"+strings.ReplaceAll(arg, "'", `'\''`)+"'")
-	}
-	return strings.NewReplacer(`\`, `\\`, "\n", `\n`).Replace(strings.Join(words, " ")+"\n"+s.Text) + "\n"
+	setup := "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH; export LC_ALL=C; set -- " + shellquote.Join(s.Args...)
+	return strings.NewReplacer(`\`, `\\`, "\n", `\n`).Replace(setup+"\n"+s.Text) + "\n"
 }
 
 // ExitError reports that a script ran and exited with a code other than 0.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -52,10 +53,10 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	}
 
 	// Secrets in arguments arrive as environment variables. The script first expands them into its argument list, and then
-	// unsets them, so that the program does not inherit them.
-	words, hidden := shellQuote(path), ""
+	// unsets them, so that the program does not inherit them. A placeholder holds zero bytes, so its word is always in quotes.
+	words, hidden := shellquote.Word(path), ""
 	for _, arg := range argv[1:] {
-		words += " " + workload.ReplaceSecretPlaceholders(shellQuote(arg), func(name string) string {
+		words += " " + workload.ReplaceSecretPlaceholders(shellquote.Word(arg), func(name string) string {
 			hidden += " " + secretArgumentVarName(name)
 			return `'"$` + secretArgumentVarName(name) + `"'`
 		})
@@ -92,6 +93,3 @@ func secretArgumentEnv(spec workload.Spec, argv []string) (env []string) {
 }
 
 func secretArgumentVarName(secret string) string { return fmt.Sprintf("GANGLION_ARG_%X", secret) }
-
-// shellQuote quotes an argument for a shell.
-func shellQuote(arg string) string { return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'" }

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/login"
 	"github.com/ganglion-mesh/ganglion/internal/login/failover"
@@ -110,9 +110,9 @@ func printLogin(c *cli, res loginResult) {
 				addrs = append(addrs, addr)
 			}
 		}
-		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellQuote(strings.Join(addrs, ",")))
+		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellquote.Word(strings.Join(addrs, ",")))
 		for i, name := range login.Vars {
-			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellQuote(filepath.Join(res.Dir, login.Files[i])))
+			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellquote.Word(filepath.Join(res.Dir, login.Files[i])))
 		}
 		return
 	}
@@ -282,15 +282,4 @@ func (l *loginCmd) saveLogin(res *loginResult) error {
 		Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr,
 		Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir,
 	}.Save()
-}
-
-// shellQuote quotes s for a shell, unless that is not needed.
-func shellQuote(s string) string {
-	plain := func(r rune) bool {
-		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/:._-,", r)
-	}
-	if strings.TrimFunc(s, plain) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(textfile.OneLine(s), "'", `'\''`) + "'"
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -118,10 +119,7 @@ func natsSubscribeCommand(ctx context.Context, c *cli, n api.NATS) (line string,
 	}
 
 	words := slices.Concat([]string{"nats", "sub", "-s", strings.Join(urls, ",")}, flags, n.Patterns)
-	for i, w := range words {
-		words[i] = shellQuote(w)
-	}
-	return strings.Join(words, " "), advice, nil
+	return shellquote.Join(words...), advice, nil
 }
 
 // withoutUserInfo removes the user names from NATS URLs, because the nats tool would send them as tokens.
