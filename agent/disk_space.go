@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/diskwatch"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -73,5 +73,5 @@ func scratchFileNotes(diskFault string, stored []peerapi.Stored) []api.Note {
 		return nil
 	}
 	return mesh.WarningsFromTexts(troubles.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: delete them with ganglion exec, or update the app",
-		most.App, state.DataSize(most.Scratch), most.ScratchDir))
+		most.App, bytesize.Decimal(most.Scratch), most.ScratchDir))
 }

@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
-	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -133,7 +133,7 @@ func (c *Client) openCpStream(ctx context.Context, target string, start api.CpSt
 }
 
 func (c *Client) byteProgressFunc(label string) func(int64) {
-	return func(n int64) { c.showProgress(label + " " + artifact.Bytes(n).String()) }
+	return func(n int64) { c.showProgress(label + " " + bytesize.Binary(n)) }
 }
 
 // finishFileCopy returns the final error of a file transfer. After a success it warns about skipped special files.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -100,7 +101,7 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 		return err
 	}
 	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent",
-		textfile.QuoteArgForMessage(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
+		textfile.QuoteArgForMessage(im.name), im.digest, bytesize.Binary(size), bytesize.Binary(sent))
 	return nil
 }
 
@@ -128,7 +129,7 @@ func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []im
 			break
 		}
 		if size, sent = size+part.Size, sent+n; report {
-			p.client.notifyf(NoticeLayer, "%s: %s, %s, %s", part.label, artifact.Digest(part.Digest).Short(), artifact.Bytes(part.Size), outcome)
+			p.client.notifyf(NoticeLayer, "%s: %s, %s, %s", part.label, artifact.Digest(part.Digest).Short(), bytesize.Binary(part.Size), outcome)
 		}
 	}
 	return size, sent, nil
@@ -166,7 +167,7 @@ func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imag
 	}
 	l, label := part.Layer, part.label
 	show := func(n int64) {
-		p.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", label, artifact.Bytes(n), artifact.Bytes(l.Size)))
+		p.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", label, bytesize.Binary(n), bytesize.Binary(l.Size)))
 	}
 	show(0)
 

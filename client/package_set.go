@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
@@ -116,7 +117,7 @@ func (ps *packageSet) push(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		ps.client.notifyf(NoticePushed, "%s: %s, %s, on %s", l.Name, l.Digest, artifact.Bytes(l.Size), strings.Join(spread.Hosts, ", "))
+		ps.client.notifyf(NoticePushed, "%s: %s, %s, on %s", l.Name, l.Digest, bytesize.Binary(l.Size), strings.Join(spread.Hosts, ", "))
 		if err := ps.submitAdjacentSignatures(ctx, string(l.Digest), ps.pathByDigest[string(l.Digest)]); err != nil {
 			return err
 		}
@@ -162,7 +163,7 @@ func (ps *packageSet) uploadAndReplicate(ctx context.Context, pkg *artifact.Loca
 			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", pkg.Name, err)
 		}
 		err = agent.PutArtifact(ctx, string(pkg.Digest), pkg.Name, &readMeter{r: r, show: func(n int64) {
-			ps.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", pkg.Name, artifact.Bytes(n), artifact.Bytes(pkg.Size)))
+			ps.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", pkg.Name, bytesize.Binary(n), bytesize.Binary(pkg.Size)))
 		}}, pkg.Size)
 		ps.client.showProgress("")
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/linediff"
 	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -149,7 +150,7 @@ func reasonToHideLines(e appfiles.Entry) string {
 	case e.Private:
 		return notePrivate
 	case e.Size > maxDiffedFileSize:
-		return artifact.Bytes(e.Size).String()
+		return bytesize.Binary(e.Size)
 	}
 	return ""
 }

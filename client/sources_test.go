@@ -35,7 +35,7 @@ func TestDiffOfAppFilesShowsLinesUnlessPrivateOrBinary(t *testing.T) {
 		}
 	}
 	want := []string{
-		"change .env private", "change a.conf @@ -1 +1 @@ -1 +2", "change key private", "change large 1.0 MiB", "change logo binary",
+		"change .env private", "change a.conf @@ -1 +1 @@ -1 +2", "change key private", "change large 1 MiB", "change logo binary",
 		"change mine private", "remove only1", "add only2",
 	}
 	if !slices.Equal(got, want) {

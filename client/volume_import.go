@@ -14,10 +14,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/filecopy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/docker"
-	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
 // LocalData is a local directory whose files become the initial content of a volume. If the app runs an image, the files
@@ -314,7 +314,7 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 			c.noteVolumeExists(t)
 		}
 	case err == nil:
-		c.notifyf(NoticeNote, "%s: copied %s into volume %s (%s)", id, content, t.volume, artifact.Bytes(size.n))
+		c.notifyf(NoticeNote, "%s: copied %s into volume %s (%s)", id, content, t.volume, bytesize.Binary(size.n))
 	}
 	return err
 }

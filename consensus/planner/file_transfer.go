@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // A copy without volumes takes the files of its directory along on each planned move. The move is an ordinary stop-first
@@ -183,7 +184,7 @@ func (v *meshView) describeFileTransfer(c *copyPlan) string {
 		return ""
 	}
 	progress := v.byName[transfer.To].obs.Transfers[transfer.ID]
-	return fmt.Sprintf("its files move to %s (%s of %s)", transfer.To, state.DataSize(progress.Bytes), state.DataSize(progress.Total))
+	return fmt.Sprintf("its files move to %s (%s of %s)", transfer.To, bytesize.Decimal(progress.Bytes), bytesize.Decimal(progress.Total))
 }
 
 // whyFilesCannotMove returns why the files of a copy keep the group on its host, or "".

@@ -266,7 +266,8 @@ var capacityFilters = []filter{
 			return n.spec.Resources.Memory == 0 || int64(n.spec.Resources.Memory) <= h.freeMemoryFor(n.key)
 		},
 		explain: func(n *placementRequest, h *hostPlan) string {
-			return fmt.Sprintf("without enough memory (needs %s, %s free)", formatBytes(int64(n.spec.Resources.Memory)), formatBytes(h.freeMemoryFor(n.key)))
+			free := intent.Bytes(h.freeMemoryFor(n.key)) / intent.MiB * intent.MiB // rounded down, so that it stays below the need
+			return fmt.Sprintf("without enough memory (needs %s, %s free)", n.spec.Resources.Memory, free)
 		},
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.canAssignPorts(n) },
@@ -483,19 +484,6 @@ func singleHostRefusalText(reason hostRefusal, excludesCurrentHost bool) string 
 }
 
 func formatCores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }
-
-// formatBytes formats a number of bytes with a binary unit, rounded down.
-func formatBytes(n int64) string {
-	for _, u := range []struct {
-		size int64
-		name string
-	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
-		if n >= u.size && (n%u.size == 0 || n >= 10*u.size) {
-			return strconv.FormatInt(n/u.size, 10) + u.name
-		}
-	}
-	return strconv.FormatInt(n, 10) + "B"
-}
 
 // imageRefusal returns why a host cannot run an app's container image, or "".
 func imageRefusal(run intent.Run, h state.HostObs) string {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // describeDataHost names the host of a copy's data in a message, as "h1, which has its data". A status adds the size and
@@ -19,9 +20,9 @@ func (v *meshView) describeDataHost(a *appPlan, home state.Home) string {
 	case bytes == 0 && written.IsZero():
 		return text
 	case written.IsZero() || v.obs.Now.IsZero():
-		return fmt.Sprintf("%s (%s)", text, state.DataSize(bytes))
+		return fmt.Sprintf("%s (%s)", text, bytesize.Decimal(bytes))
 	default:
-		return fmt.Sprintf("%s (%s, written %s)", text, state.DataSize(bytes), state.Ago(v.obs.Now.Sub(written)))
+		return fmt.Sprintf("%s (%s, written %s)", text, bytesize.Decimal(bytes), state.Ago(v.obs.Now.Sub(written)))
 	}
 }
 

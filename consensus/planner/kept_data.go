@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -107,7 +108,7 @@ func LeftoverDataWarnings(s *state.State, obs state.Observations, decls intent.I
 // formatDataSizeAndAge formats the size of a leftover data directory, and its age if that is known.
 func formatDataSizeAndAge(data topology.KeptData, now time.Time) string {
 	if data.Written.IsZero() || now.IsZero() {
-		return state.DataSize(data.Bytes)
+		return bytesize.Decimal(data.Bytes)
 	}
-	return state.DataSize(data.Bytes) + ", written " + state.Ago(now.Sub(data.Written))
+	return bytesize.Decimal(data.Bytes) + ", written " + state.Ago(now.Sub(data.Written))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 var harms = []topology.Harm{topology.HarmNone, topology.HarmOutage, topology.HarmWrites, topology.HarmData}
@@ -120,7 +121,7 @@ func (r Remedies) Ordered() (list []Remedy) {
 	// This data has diverged from the current data. It may lack writes from before its timestamp, so do not promise that
 	// only later ones are lost.
 	if !r.Kept.Relation.IsLinearHistory() && !kept.IsZero() {
-		fromKept += " (" + DataSize(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
+		fromKept += " (" + bytesize.Decimal(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
 		kept = unknown
 	}
 	offer(r.Mirror && r.Project == "", "start from its mirror", move+" --from-mirror", topology.HarmWrites, r.MirrorTaken)

@@ -22,14 +22,7 @@ func TestAnyFailureTextCanBeEncoded(t *testing.T) {
 	}
 }
 
-func TestSizesAndAgesAreFormattedForHumans(t *testing.T) {
-	for n, want := range map[int64]string{
-		0: "0 bytes", 999: "999 bytes", 1500: "1.5 kB", 2_000_000: "2 MB", 120_400_000: "120 MB", 3_200_000_000: "3.2 GB", 5e12: "5 TB",
-	} {
-		if got := DataSize(n); got != want {
-			t.Errorf("%d: %q, want %q", n, got, want)
-		}
-	}
+func TestAgesAreFormattedForHumans(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "just now", -time.Hour: "just now", time.Second: "1 second ago",
 		3 * time.Minute: "3 minutes ago", 49 * time.Hour: "2 days ago",

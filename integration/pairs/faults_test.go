@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 type faultKind string
@@ -126,7 +126,7 @@ func (h *history) setLinks() {
 func (h *history) fill(host string, free int64) *fault {
 	h.checkKept()
 	defer h.world.leaveRoom(host, free)
-	return h.inject(&fault{kind: fullDisk, host: host, peer: state.DataSize(free), undo: func() {
+	return h.inject(&fault{kind: fullDisk, host: host, peer: bytesize.Decimal(free), undo: func() {
 		h.world.leaveRoom(host, -1)
 		h.excuseErased()
 	}})

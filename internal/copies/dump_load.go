@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -163,7 +163,7 @@ func loadDump(ctx context.Context, dir string, command []string, run commandRunn
 	running.Go(func() {
 		for sleep.For(noting, loadProgressEvery) {
 			read, _ := data.Seek(0, io.SeekCurrent) // Seek cannot fail on a regular file
-			progress("it loads its dump: " + state.DataSize(read) + " of " + state.DataSize(info.Size()))
+			progress("it loads its dump: " + bytesize.Decimal(read) + " of " + bytesize.Decimal(info.Size()))
 		}
 	})
 
@@ -180,7 +180,7 @@ func loadDump(ctx context.Context, dir string, command []string, run commandRunn
 
 	inPipe, _ := io.Copy(io.Discard, stdin) // the writer is closed, so this does not wait
 	if read := fed - inPipe; info.Size()-read > unreadSlack || read == 0 {
-		return fmt.Errorf("the command has exited with 0 after %s of %s", state.DataSize(read), state.DataSize(info.Size()))
+		return fmt.Errorf("the command has exited with 0 after %s of %s", bytesize.Decimal(read), bytesize.Decimal(info.Size()))
 	}
 	return nil
 }

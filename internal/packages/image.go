@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
@@ -85,5 +86,5 @@ func imageProgress(d artifact.Digest, layers []image.Layer, currentLayer int, do
 			doneBytes += l.Size
 		}
 	}
-	return fmt.Sprintf("image %s, layer %d of %d: %s of %s", d.Short(), currentLayer+1, len(layers), artifact.Bytes(doneBytes), artifact.Bytes(size))
+	return fmt.Sprintf("image %s, layer %d of %d: %s of %s", d.Short(), currentLayer+1, len(layers), bytesize.Binary(doneBytes), bytesize.Binary(size))
 }

@@ -48,7 +48,7 @@ func TestLayersAreUnpackedDuringTheFetch(t *testing.T) {
 	})
 	run := intent.Run{Image: "shop", Digest: string(im)}
 	r.await(run, "fetching", func(s State) bool {
-		return strings.HasPrefix(s.Why, "fetching image "+im.Short()+", layer ") && strings.Contains(s.Why, " of 18.0 MiB")
+		return strings.HasPrefix(s.Why, "fetching image "+im.Short()+", layer ") && strings.Contains(s.Why, " of 18 MiB")
 	})
 	waittest.Until(t, "the lower layer is unpacked", func() bool { return r.store.Images.IsLayerUnpacked(lower) })
 	if r.k.Get(run).Ready {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/doubling"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -79,7 +80,7 @@ func (j *fetchJob) attempt(ctx context.Context) error {
 		return nil
 	}
 	err := j.fetch(ctx, j.ref.Digest, func(done, size int64, from string) {
-		j.setProgress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromSourceSuffix(from)))
+		j.setProgress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), bytesize.Binary(done), bytesize.Binary(size), fromSourceSuffix(from)))
 	})
 	if err != nil || j.ref.Plain == onlyStored {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
@@ -29,8 +30,8 @@ func ReadBody(r *http.Request) ([]byte, error) {
 		limit = wire.MaxRestore
 	}
 	if r.ContentLength > limit && limit == wire.MaxRestore { // refuse at once, because reading that much takes long
-		return nil, api.Errorf(api.CodeInvalid, "restore: the snapshot has %d MiB as JSON, the limit is %d MiB; nothing was changed; take an earlier snapshot",
-			r.ContentLength>>20, limit>>20)
+		return nil, api.Errorf(api.CodeInvalid, "restore: the snapshot has %s as JSON, the limit is %s; nothing was changed; take an earlier snapshot",
+			bytesize.Binary(r.ContentLength), bytesize.Binary(limit))
 	}
 	body, err := io.ReadAll(io.LimitReader(r.Body, limit+1))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -176,13 +177,10 @@ func formatCPU(cpu *float64) string {
 }
 
 func formatBytes(bytes int64) string {
-	switch {
-	case bytes == 0:
+	if bytes == 0 {
 		return "-"
-	case bytes < 1<<30:
-		return fmt.Sprintf("%.0fMiB", max(float64(bytes)/(1<<20), 1))
 	}
-	return fmt.Sprintf("%.1fGiB", float64(bytes)/(1<<30))
+	return bytesize.Binary(bytes)
 }
 
 func formatGauge(g overview.Gauge) string {

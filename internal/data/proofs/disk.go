@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
@@ -30,7 +30,7 @@ type scratchDisk struct{ host, dir string }
 func (d scratchDisk) checkRoom(bytes, inodes int64) error {
 	if free, need := durable.AvailableBytes(d.dir), bytes+byteReserve; free < need {
 		return fmt.Errorf("host %s has too little free space for a scratch copy: %s of the needed %s; free some space, or enlarge the disk",
-			d.host, state.DataSize(free), state.DataSize(need))
+			d.host, bytesize.Decimal(free), bytesize.Decimal(need))
 	}
 	free, total := durable.Inodes(d.dir)
 	if need := inodes + min(inodeReserve, total/10); total > 0 && free < need {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // Owner is a user and group by number.
@@ -53,7 +54,7 @@ type FreeSpaceError struct {
 }
 
 func (e *FreeSpaceError) Error() string {
-	return fmt.Sprintf("no room on the disk of %s: %d MB are needed and %d MB are free", e.Dir, e.Need>>20+1, e.Free>>20)
+	return fmt.Sprintf("no room on the disk of %s: %s are needed and %s are free", e.Dir, bytesize.Decimal(e.Need), bytesize.Decimal(e.Free))
 }
 
 // Result describes a finished pass of a Receiver.

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -186,15 +187,15 @@ func (mgr *Manager) IsTrashEntryInUse(e removed.Entry) bool {
 
 // NoRoom implements mirrors.DataManager. It describes a lack of disk space to the user, including how much space removed/ takes.
 func (mgr *Manager) NoRoom(e *transfer.FreeSpaceError) string {
-	why := fmt.Sprintf("no room on the disk of host %s: %d MB are needed and %d MB are free", mgr.cfg.Host, e.Need>>20+1, e.Free>>20)
+	why := fmt.Sprintf("no room on the disk of host %s: %s are needed and %s are free", mgr.cfg.Host, bytesize.Decimal(e.Need), bytesize.Decimal(e.Free))
 	var kept int64
 	for _, d := range mgr.Inventory().Kept {
 		if d.Number == 0 {
 			kept += d.Bytes
 		}
 	}
-	if kept>>20 > 0 {
-		why += fmt.Sprintf("; removed/ has %d MB, which ganglion volume list shows and ganglion volume clear deletes", kept>>20)
+	if kept >= 1e6 {
+		why += fmt.Sprintf("; removed/ has %s, which ganglion volume list shows and ganglion volume clear deletes", bytesize.Decimal(kept))
 	}
 	return why
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -114,7 +115,7 @@ func scrapePort(ctx context.Context, addrs []string, port int, path string, want
 	if err := wanted.readPage(body); body.N > 0 {
 		return err
 	}
-	return fmt.Errorf("the answer is larger than %d MiB", maxBody>>20)
+	return fmt.Errorf("the answer is larger than %s", bytesize.Binary(maxBody))
 }
 
 // wantedMetrics holds the text lines of the wanted metrics, by name. The parser sees no other line, so that a syntax error
@@ -140,7 +141,7 @@ func (m wantedMetrics) readPage(page io.Reader) error {
 		switch l := m[string(name)]; {
 		case l == nil:
 		case errors.Is(err, bufio.ErrBufferFull):
-			l.err = fmt.Errorf("a line is longer than %d KiB", maxLine>>10)
+			l.err = fmt.Errorf("a line is longer than %s", bytesize.Binary(maxLine))
 		case l.count == maxSeries:
 			l.err = fmt.Errorf("more than %d series", maxSeries)
 		default:

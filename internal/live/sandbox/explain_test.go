@@ -32,7 +32,7 @@ main.main()
 			"it exited with status 2: panic: runtime error: invalid memory address or nil pointer dereference (in sites.(*Site).Count at count.go:3)",
 		},
 		{syscall.WaitStatus(syscall.SIGSEGV), "", "it was ended by signal 11 (segmentation fault)"},
-		{syscall.WaitStatus(syscall.SIGSEGV), "memory allocation of 8 bytes failed\n", "it used more than 1000 bytes of memory"},
+		{syscall.WaitStatus(syscall.SIGSEGV), "memory allocation of 8 bytes failed\n", "it used more than 1000 B of memory"},
 	} {
 		if got := explainExit(c.status, c.stderr, Limits{Memory: 1000}).Error(); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // MaxProgram is the size of the largest program, in bytes.
@@ -63,7 +65,7 @@ func (e *executable) load(r io.Reader) error {
 		return fmt.Errorf("it cannot be loaded: %w", err)
 	}
 	if n > MaxProgram {
-		return fmt.Errorf("it is larger than %s; strip it (Go: -ldflags='-s -w')", formatSize(MaxProgram))
+		return fmt.Errorf("it is larger than %s; strip it (Go: -ldflags='-s -w')", bytesize.Binary(MaxProgram))
 	}
 
 	arch, err := Arch(e.file)
@@ -106,7 +108,7 @@ func (p *Program) Run(ctx context.Context, input []byte, limits Limits) (output 
 
 	switch {
 	case stdout.full || stderr.full: // stderr may have overflowed with the stack trace of a fatal error
-		return nil, cmp.Or(limitErrorFromStderr(string(stderr.data), limits), fmt.Errorf("it printed more than %s", formatSize(int64(limits.Output))))
+		return nil, cmp.Or(limitErrorFromStderr(string(stderr.data), limits), fmt.Errorf("it printed more than %s", bytesize.Binary(int64(limits.Output))))
 	case err == nil && status.ExitStatus() == 0:
 		return stdout.data, nil
 	case ctx.Err() != nil:
@@ -124,7 +126,7 @@ func (l Limits) environment() []string {
 }
 
 func (l Limits) memoryError() error {
-	return fmt.Errorf("it used more than %s of memory", formatSize(l.Memory))
+	return fmt.Errorf("it used more than %s of memory", bytesize.Binary(l.Memory))
 }
 
 // outputCapture collects stdout or stderr of a program, and kills the program when the output exceeds the limit.
@@ -144,11 +146,4 @@ func (c *outputCapture) Write(p []byte) (int, error) {
 	}
 	c.data = append(c.data, p...)
 	return len(p), nil
-}
-
-func formatSize(n int64) string {
-	if n%(1<<20) == 0 {
-		return fmt.Sprintf("%d MiB", n>>20)
-	}
-	return fmt.Sprintf("%d bytes", n)
 }

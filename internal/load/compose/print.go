@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 )
@@ -49,7 +50,7 @@ func (p *project) printHCL(notes []Note) ([]byte, error) {
 }
 
 func tooLargeError() error {
-	return refuse(model.Pos{}, "the apps would have more than %d KiB; split the project", intent.MaxSpec>>10)
+	return refuse(model.Pos{}, "the apps would have more than %s; split the project", bytesize.Binary(intent.MaxSpec))
 }
 
 func writeComment(out *bytes.Buffer, n Note) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
@@ -164,7 +165,7 @@ func (c *converter) result() (r Result, _ error) {
 	}
 
 	if out.Len() > intent.MaxSpec {
-		return Result{}, fmt.Errorf("the apps would have more than %d KiB; convert fewer units at once", intent.MaxSpec>>10)
+		return Result{}, fmt.Errorf("the apps would have more than %s; convert fewer units at once", bytesize.Binary(intent.MaxSpec))
 	}
 	r.HCL = out.Bytes()
 	return r, nil

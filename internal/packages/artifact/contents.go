@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // maxListed is the size above which a package's contents are not listed. Listing reads the whole archive while a user waits.
@@ -28,7 +30,7 @@ func FileHashesByPath(ctx context.Context, f *os.File) (map[string]string, error
 		return nil, err
 	}
 	if info.Size() > maxListed {
-		return nil, refused("the files of a package above %s are not listed", Bytes(maxListed))
+		return nil, refused("the files of a package above %s are not listed", bytesize.Binary(maxListed))
 	}
 
 	t := newTree(nil, Limits{}.withDefaults(), info.Size())

@@ -12,21 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// Bytes is a number of bytes that prints in human-readable units.
-type Bytes int64
-
-func (b Bytes) String() string {
-	switch {
-	case b >= 1<<30:
-		return fmt.Sprintf("%.1f GiB", float64(b)/(1<<30))
-	case b >= 1<<20:
-		return fmt.Sprintf("%.1f MiB", float64(b)/(1<<20))
-	case b >= 1<<10:
-		return fmt.Sprintf("%.1f KiB", float64(b)/(1<<10))
-	}
-	return fmt.Sprintf("%d B", int64(b))
-}
-
 // fileFormat is the latest format of a store's files.
 const fileFormat = 1
 

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
@@ -327,7 +328,7 @@ func TestZeroBlocksOfALayerBecomeSparse(t *testing.T) {
 	root := unpackImage(t, s, layerOf(sparse))
 	checkContent(t, root, map[string]string{"lastlog": sparse})
 	if used := lstat(t, root, "lastlog").Blocks * 512; used > 2<<20 {
-		t.Errorf("the file takes %s", Bytes(used))
+		t.Errorf("the file takes %s", bytesize.Binary(used))
 	}
 	if _, err := s.Images.FileTree(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) ||
 		!strings.Contains(err.Error(), "much more than its size") {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
@@ -138,6 +139,6 @@ func TestLayerOfEndlessFilesTakesBoundedMemory(t *testing.T) {
 		perFile = 4096 // the race detector doubles the allocations
 	}
 	if files, allocated := r.read/512, after.TotalAlloc-before.TotalAlloc; files > image.MaxFiles+1 || allocated > image.MaxFiles*perFile {
-		t.Errorf("read %d files, allocated %s in all", files, Bytes(allocated))
+		t.Errorf("read %d files, allocated %s in all", files, bytesize.Binary(int64(allocated)))
 	}
 }

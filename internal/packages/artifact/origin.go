@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -151,7 +152,7 @@ func rangeStartsAt(resp *http.Response, offset int64) bool {
 func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, offset int64, resp *http.Response, w *watchdog, r Request) error {
 	s := f.cfg.Store
 	if offset+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
-		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
+		return refused("larger than %s", bytesize.Binary(s.cfg.Limits.Package))
 	}
 	if err := s.disk.checkSpace(ctx, max(resp.ContentLength, 0)); err != nil {
 		return err
@@ -167,7 +168,7 @@ func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, offset int6
 	out := &spaceCheckingWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, offset, offset + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
 	n, err := io.Copy(out, io.LimitReader(f.rateLimitedReader(ctx, w, resp.Body), s.cfg.Limits.Package-offset+1))
 	if err == nil && offset+n > s.cfg.Limits.Package {
-		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
+		return refused("larger than %s", bytesize.Binary(s.cfg.Limits.Package))
 	}
 	return contextCauseOr(ctx, err)
 }

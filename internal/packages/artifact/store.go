@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // The directories and files of a store. Copies may traverse the store and dirTrees to reach their unpacked package; the
@@ -259,7 +260,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	sum := newChunker()
 	n, err := s.receive(ctx, f, sum, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
 	if err == nil && n > s.cfg.Limits.Package {
-		err = refused("larger than %s", Bytes(s.cfg.Limits.Package))
+		err = refused("larger than %s", bytesize.Binary(s.cfg.Limits.Package))
 	}
 	if err == nil && n == 0 {
 		err = refused("the package is empty")
@@ -364,7 +365,7 @@ type SpaceError struct {
 }
 
 func (e *SpaceError) Error() string {
-	return fmt.Sprintf("no space: %s are needed below %s and %s may be used; free some", Bytes(e.Need), e.Dir, Bytes(max(e.Free, 0)))
+	return fmt.Sprintf("no space: %s are needed below %s and %s may be used; free some", bytesize.Binary(e.Need), e.Dir, bytesize.Binary(max(e.Free, 0)))
 }
 
 // contextReader is a reader that fails once its context has ended.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -141,7 +142,7 @@ func (t *tree) addFile(name string, exec bool, r io.Reader) error {
 	t.bytes += n
 	switch {
 	case err == nil && t.bytes > t.lim.Bytes:
-		return refused("the unpacked package is larger than %s", Bytes(t.lim.Bytes))
+		return refused("the unpacked package is larger than %s", bytesize.Binary(t.lim.Bytes))
 	case err == nil && t.bytes > limit:
 		return refused("the package unpacks to more than %d times its size", t.lim.Ratio)
 	case err != nil:

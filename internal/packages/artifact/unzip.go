@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -147,7 +148,7 @@ func (a *cappedReaderAt) ReadAt(p []byte, off int64) (int, error) {
 	if a.left >= 0 {
 		if a.left -= int64(len(p)); a.left < 0 {
 			a.left = 0
-			return 0, refused("its directory is larger than %s", Bytes(maxZipDirectoryBytes))
+			return 0, refused("its directory is larger than %s", bytesize.Binary(maxZipDirectoryBytes))
 		}
 	}
 	return a.r.ReadAt(p, off)

@@ -9,6 +9,8 @@ import (
 	"math"
 	"path"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // Limits of a layer, and of the tree of all layers. They bound the memory of both to about 200 MB.
@@ -84,7 +86,7 @@ func Scan(r io.Reader, maxBytes int64, store func(i int, e Entry, content io.Rea
 		}
 
 		if metadata += e.metadataBytes(); metadata > maxMetadata {
-			return nil, refuse("the names of its files have more than %d MiB", maxMetadata>>20)
+			return nil, refuse("the names of its files have more than %s", bytesize.Binary(maxMetadata))
 		}
 		if e.Type == tar.TypeChar || e.Type == tar.TypeBlock || e.Type == tar.TypeLink && devices[e.Link] {
 			devices[e.Name] = true

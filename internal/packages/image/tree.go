@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // The names by which a layer removes files of lower layers.
@@ -53,7 +55,7 @@ func (t *Tree) Apply(layer []Entry) error {
 	t.layer++
 	for i, e := range layer {
 		if t.metadata += e.metadataBytes(); t.metadata > maxMetadata {
-			return refuse("the names of the image's files have more than %d MiB", maxMetadata>>20)
+			return refuse("the names of the image's files have more than %s", bytesize.Binary(maxMetadata))
 		}
 		if err := t.apply(&File{e, t.layer, i}); err != nil {
 			return refuse("%.80q: %v", e.Name, err)
@@ -141,7 +143,7 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 	case t.nodes > MaxFiles:
 		return nil, refuse("the image has more than %d files", MaxFiles)
 	case t.paths > maxMetadata:
-		return nil, refuse("the paths of the image's files have more than %d MiB", maxMetadata>>20)
+		return nil, refuse("the paths of the image's files have more than %s", bytesize.Binary(maxMetadata))
 	case len(name) > maxName || n.pathLen > maxPath:
 		return nil, refusedError("its name or its path is too long")
 	case dir.children == nil:

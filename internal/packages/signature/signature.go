@@ -21,6 +21,8 @@ import (
 	"aead.dev/minisign"
 	"github.com/hiddeco/sshsig"
 	"golang.org/x/crypto/ssh"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 const (
@@ -167,7 +169,7 @@ func (s Signature) verifyLegacy(k Key, r io.Reader) error {
 	case err != nil:
 		return err
 	case len(content) > MaxLegacy:
-		return fmt.Errorf("a legacy minisign signature is checked of at most %d MiB: sign without -l, with minisign 0.10 or later", MaxLegacy>>20)
+		return fmt.Errorf("a legacy minisign signature is checked of at most %s: sign without -l, with minisign 0.10 or later", bytesize.Binary(MaxLegacy))
 	case len(content) == prehashSize, !minisign.Verify(k.mini, content, []byte(s.text)):
 		return ErrBad
 	}

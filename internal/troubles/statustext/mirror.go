@@ -5,12 +5,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Progress formats the progress of a transfer as "DONE of TOTAL", with both as data sizes.
 func Progress(done, total int64) string {
-	return state.DataSize(done) + " of " + state.DataSize(max(done, total))
+	return bytesize.Decimal(done) + " of " + bytesize.Decimal(max(done, total))
 }
 
 // Mirror describes the mirror of a copy, as in "on h2, 40 seconds ago".

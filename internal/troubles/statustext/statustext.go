@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -114,7 +115,7 @@ func SuccessPhraseForKind(appKind string) string {
 // DescribeDataMove describes the progress of a data transfer.
 func DescribeDataMove(d topology.CopyData) string {
 	m := d.Moving
-	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, state.DataSize(m.Bytes), state.DataSize(max(m.Total, m.Bytes)), m.To)
+	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, bytesize.Decimal(m.Bytes), bytesize.Decimal(max(m.Total, m.Bytes)), m.To)
 	if m.Bytes+m.Total == 0 {
 		line = fmt.Sprintf("%s: moves with its data to %s", d.Copy, m.To)
 	}

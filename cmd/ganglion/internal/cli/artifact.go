@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
@@ -81,7 +82,7 @@ func artifactListCommand(c *cli) *cobra.Command {
 			if f.isWide() {
 				digest, hosts = a.Digest, orDash(strings.Join(a.Hosts, ","))
 			}
-			t.addRow(digest, orDash(a.Name), artifact.Bytes(a.Size).String(), hosts, signersText(a), orDash(strings.Join(a.Apps, ",")))
+			t.addRow(digest, orDash(a.Name), bytesize.Binary(a.Size), hosts, signersText(a), orDash(strings.Join(a.Apps, ",")))
 		}
 		c.printTable(t)
 		return nil
@@ -142,7 +143,7 @@ without --all, the version that ganglion rollback goes to by default.`,
 			if h.Error != "" {
 				failed = append(failed, fmt.Errorf("prune packages on %s: %s", h.Host, h.Error))
 			} else if !f.isJSON() {
-				fmt.Fprintf(c.out, "%s: %s freed\n", h.Host, artifact.Bytes(h.Freed))
+				fmt.Fprintf(c.out, "%s: %s freed\n", h.Host, bytesize.Binary(h.Freed))
 			}
 		}
 

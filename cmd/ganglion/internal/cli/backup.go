@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/data/series"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -112,7 +113,7 @@ func printBackups(c *cli, list api.Backups, now time.Time) {
 	for _, b := range list.Backups {
 		size := "-"
 		if b.Bytes > 0 {
-			size = bytesText(b.Bytes)
+			size = bytesize.Decimal(b.Bytes)
 		}
 		t.addRow(textfile.Escaped(cmp.Or(b.Copy, "(mesh)")), b.Taken.UTC().Format(time.RFC3339), ageText(b.Taken, now), size, b.Target, b.ID)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -202,7 +203,7 @@ func chooseBackupToRestore(c *cli, defaultBackup api.Backup, alternatives api.Ba
 	for i, b := range choices {
 		line := fmt.Sprintf("  %d  %s, taken %s (%s)", i+1, b.ID, state.Ago(time.Since(b.Taken)), b.Taken.UTC().Format(time.RFC3339))
 		if b.OnDisk > 0 {
-			line += ", " + state.DataSize(b.OnDisk)
+			line += ", " + bytesize.Decimal(b.OnDisk)
 		}
 		switch {
 		case b.Foreign:

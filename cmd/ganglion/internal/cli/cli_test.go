@@ -179,7 +179,7 @@ nothing would move by itself; if those hosts were removed from the mesh:
 MOVES  FROM  TO  WHY
 web/0  h1    h3  removed
 HOST  STATE  COPIES  FREE CPU  FREE MEMORY       FREE PORTS
-h3    up     1 → 2   1.5 of 4  4.0GiB of 8.0GiB  8 of 10
+h3    up     1 → 2   1.5 of 4  4 GiB of 8 GiB  8 of 10
 `
 	for _, tc := range []struct {
 		name, answer string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
@@ -89,20 +90,9 @@ func printHostData(ctx context.Context, c *cli, host string) (copies []string) {
 // appDataSizeText formats the size of an app's data in decimal units.
 func appDataSizeText(d topology.AppData) string {
 	if d.More {
-		return "more than " + bytesText(d.Bytes)
+		return "more than " + bytesize.Decimal(d.Bytes)
 	}
-	return bytesText(d.Bytes)
-}
-
-func bytesText(n int64) string {
-	size, unit := float64(n), "B"
-	for _, next := range []string{"kB", "MB", "GB", "TB"} {
-		if size < 999.5 { // three digits would round anything larger to 1e+03
-			break
-		}
-		size, unit = size/1000, next
-	}
-	return fmt.Sprintf("%.3g %s", size, unit)
+	return bytesize.Decimal(d.Bytes)
 }
 
 // findAppData lists the app data stored across all hosts, keeping the entries that pass the filter. It is best effort, and

@@ -132,7 +132,7 @@ func TestImageSubcommandsPushAndListImagesAndRefuseBadInput(t *testing.T) {
 func checkLayerLines(t *testing.T, m *virtual.Mesh) {
 	short := func(file string) string { return sumOf(tarOf(map[string]string{file: "x"}))[:19] }
 	lines := func(name, file string) string {
-		return fmt.Sprintf("layer 1 of 2 of %s: %s, 2.0 KiB, already there\nlayer 2 of 2 of %[1]s: %[3]s, 2.0 KiB, sent\n", name, short("bin/shop"), short(file))
+		return fmt.Sprintf("layer 1 of 2 of %s: %s, 2 KiB, already there\nlayer 2 of 2 of %[1]s: %[3]s, 2 KiB, sent\n", name, short("bin/shop"), short(file))
 	}
 	with := func(file string) string { return savedImage(t, native(image.Config{}), file) }
 	if r, _ := onMesh(t, m, with("p"), "image", "push", "p:1"); r.code != 0 || !strings.HasPrefix(r.errs, lines("p:1", "p")) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
 // listRuns returns the latest runs of the target, the newest first. last limits their number; 0 means the default.
@@ -43,7 +44,7 @@ func (l *logsCmd) printRuns(ctx context.Context) error {
 		if !r.Ended.IsZero() {
 			took = r.Ended.Sub(r.Began).Round(100 * time.Millisecond).String()
 		}
-		starts, size := strconv.Itoa(r.Starts), bytesText(r.Bytes)
+		starts, size := strconv.Itoa(r.Starts), bytesize.Decimal(r.Bytes)
 		if r.Starts == 0 {
 			starts, size = "-", "-"
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
@@ -136,7 +137,7 @@ func copyDataLine(d topology.CopyData, now time.Time) string {
 	}
 	line := fmt.Sprintf("%s: its data is on %s", d.Copy, d.Host)
 	if d.Bytes > 0 {
-		line += " (" + state.DataSize(d.Bytes)
+		line += " (" + bytesize.Decimal(d.Bytes)
 		if !d.Written.IsZero() {
 			line += ", written " + state.Ago(now.Sub(d.Written))
 		}

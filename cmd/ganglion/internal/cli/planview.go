@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -167,11 +168,8 @@ func capacityTable(list []topology.Capacity, all bool) *table {
 			copies = fmt.Sprintf("%d → %d", x.Before, x.Copies)
 		}
 		t.addRow(x.Host, x.State, copies,
-			fmt.Sprintf("%.4g of %.4g", x.CPUFree, x.CPU), fmt.Sprintf("%s of %s", gibText(x.MemoryFree), gibText(x.Memory)),
+			fmt.Sprintf("%.4g of %.4g", x.CPUFree, x.CPU), fmt.Sprintf("%s of %s", bytesize.Binary(x.MemoryFree), bytesize.Binary(x.Memory)),
 			fmt.Sprintf("%d of %d", x.PortsFree, x.Ports))
 	}
 	return t
 }
-
-// gibText formats bytes as GiB.
-func gibText(n int64) string { return fmt.Sprintf("%.1fGiB", float64(n)/(1<<30)) }

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
@@ -111,7 +111,7 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 	for _, d := range list {
 		size, mirror, backup, proved := "-", "-", "-", "-"
 		if d.Bytes > 0 {
-			size = state.DataSize(d.Bytes)
+			size = bytesize.Decimal(d.Bytes)
 		}
 		if d.Mirror != nil {
 			mirror = statustext.Mirror(*d.Mirror, now)

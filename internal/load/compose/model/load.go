@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -157,7 +158,7 @@ func (l *loader) readFile(referencePos Pos, name string, optional bool) (string,
 	case err != nil:
 		l.fail(referencePos, "read %s: %v", strconv.Quote(clip.Quoted(name)), err)
 	case len(text) > MaxFile:
-		l.fail(Pos{File: name}, "the file has more than %d KiB; split it", MaxFile>>10)
+		l.fail(Pos{File: name}, "the file has more than %s; split it", bytesize.Binary(MaxFile))
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
 		bad := strings.IndexFunc(text, func(r rune) bool { return r == utf8.RuneError || r == 0 })
 		l.fail(Pos{name, 1 + strings.Count(text[:bad], "\n")}, "the file is not UTF-8; save it as UTF-8")

@@ -13,6 +13,7 @@ import (
 	"path"
 	"path/filepath"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
@@ -109,7 +110,7 @@ func (a *archive) copyToTempFile(ctx context.Context, r io.Reader) (*os.File, er
 	case err != nil:
 		return nil, fmt.Errorf("read it: %w", err)
 	case n > maxArchiveBytes:
-		return nil, fmt.Errorf("it has more than %s", artifact.Bytes(maxArchiveBytes))
+		return nil, fmt.Errorf("it has more than %s", bytesize.Binary(maxArchiveBytes))
 	}
 	_, err = f.Seek(0, io.SeekStart)
 	return f, err

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
@@ -226,7 +227,7 @@ func readDocument(r io.ReadCloser, err error) ([]byte, error) {
 		return nil, err
 	}
 	if b.Len() > maxDocument {
-		return nil, fmt.Errorf("a manifest or configuration has more than %d MiB", maxDocument>>20)
+		return nil, fmt.Errorf("a manifest or configuration has more than %s", bytesize.Binary(maxDocument))
 	}
 	return b.Bytes(), nil
 }
