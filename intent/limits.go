@@ -58,6 +58,7 @@ var (
 	limitForm  = lazyregexp.New(`^[1-9][0-9]{0,4}/([0-9].*)$`)
 )
 
+// sortedKeys allocates once, unlike slices.Sorted(maps.Keys(m)). Validation and the planner call it for every app.
 func sortedKeys[V any](m map[string]V) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {

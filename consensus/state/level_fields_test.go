@@ -91,7 +91,7 @@ func TestNewRaftStateFieldsRequireAnUnreleasedFeatureLevel(t *testing.T) {
 		fields[name], released = was, max(released, was.level)
 		delete(added, name)
 	}
-	for _, name := range sortedKeys(added) {
+	for _, name := range slices.Sorted(maps.Keys(added)) {
 		if added[name].level <= released {
 			t.Errorf("%s is new and would halt a voter of level %d: list it in features at level %d", name, released, released+1)
 		}

@@ -61,7 +61,7 @@ func (ed *liveProgramEditor) installOrReplace(c PutProgram) *topology.Rejected {
 	if r := spec.check(); r != nil {
 		return r
 	}
-	for _, arch := range sortedKeys(spec.Binaries) {
+	for _, arch := range slices.Sorted(maps.Keys(spec.Binaries)) {
 		if r := checkRunPolicies(ed.state, "apply live program "+spec.Set, intent.App{Run: intent.Run{Artifact: spec.Binaries[arch]}}); r != nil {
 			return r
 		}
@@ -257,7 +257,7 @@ func programChanges(s *State, saved []Program) (list []intent.Change) {
 		}
 	}
 
-	for _, set := range sortedKeys(ops) {
+	for _, set := range slices.Sorted(maps.Keys(ops)) {
 		list = append(list, intent.Change{Op: ops[set], Kind: intent.ChangeLive, Name: set, Fields: []intent.FieldChange{}})
 	}
 	return list

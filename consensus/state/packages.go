@@ -43,7 +43,7 @@ func (p Package) Run() intent.Run {
 // the contents of files and volumes.
 func (a App) Packages() []Package {
 	var list []Package
-	for _, version := range sortedKeys(a.Versions) {
+	for _, version := range slices.Sorted(maps.Keys(a.Versions)) {
 		run := a.Versions[version].Run
 		p := Package{Next: version == a.Version, Key: a.Signed[version]}
 		var all []Package

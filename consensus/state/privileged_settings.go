@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -30,7 +31,7 @@ func FindPrivilegedSetting(s *State, app intent.App, appliedApps []intent.App) (
 		rights = privilegesOfContainer(app)
 	}
 
-	for _, name := range sortedKeys(app.Volumes) {
+	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
 		if lender, _, ok := app.Volumes[name].Lender(name); ok {
 			other, found := s.App(lender)
 			if i := slices.IndexFunc(appliedApps, func(a intent.App) bool { return a.Name == lender }); i >= 0 {
@@ -74,7 +75,7 @@ func privilegesOfContainer(app intent.App) (settings []PrivilegedSetting) {
 	add(run.PID == intent.PIDHost, "run.pid", "shows the processes of the hosts", "")
 	add(run.Seccomp == intent.SeccompUnconfined, "run.seccomp", "turns the filter of system calls off", "")
 	add(syntax.RaisesPriority(run.Ulimits), "run.ulimits", "raises the priority of its processes", "remove nice and rtprio")
-	for _, mountPoint := range sortedKeys(app.Mounts) {
+	for _, mountPoint := range slices.Sorted(maps.Keys(app.Mounts)) {
 		m := app.Mounts[mountPoint]
 		add(!slices.Contains(HostPaths{}.WithDefaults(), JoinHostPath(m.Host, m.ReadOnly)),
 			"mounts."+mountPoint, "opens "+m.Host+" of the hosts", "use a volume or a file")
@@ -93,16 +94,16 @@ func privilegesOfNativeApp(app intent.App) (settings []PrivilegedSetting) {
 	}
 	add(app.Run.User != "", "run.user", "names a user of the hosts", "remove it, and the app gets a user of its own")
 	add(app.Run.RuntimeDir != "", "run.runtime_dir", "takes a directory in /run of the hosts", "use ${state.dir}")
-	for _, mountPoint := range sortedKeys(app.Mounts) {
+	for _, mountPoint := range slices.Sorted(maps.Keys(app.Mounts)) {
 		add(true, "mounts."+mountPoint, "opens "+app.Mounts[mountPoint].Host+" of the hosts", "use a volume or a file")
 	}
-	for _, mountPoint := range sortedKeys(app.Files) {
+	for _, mountPoint := range slices.Sorted(maps.Keys(app.Files)) {
 		add(path.IsAbs(mountPoint), "files."+mountPoint, "makes a file on the hosts", "give it a relative path")
 	}
-	for _, name := range sortedKeys(app.Volumes) {
+	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
 		add(app.Volumes[name].Path != "", "volumes."+name+".path", "makes a directory on the hosts", "remove it, and use ${state.dir}")
 	}
-	for _, name := range sortedKeys(app.Ports) {
+	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		static := app.Ports[name].Static
 		add(static > 0 && static < FirstUnprivilegedPort,
 			"ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")

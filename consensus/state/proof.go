@@ -170,7 +170,7 @@ func (s *State) addProofs(out *HostAssignments) {
 func (s *State) adaptToVolumeUsers(owner App, spec *intent.App) (packages []Package) {
 	spec.Volumes = maps.Clone(spec.Volumes)
 	for _, user := range s.Apps() {
-		for _, name := range sortedKeys(user.Spec.Volumes) {
+		for _, name := range slices.Sorted(maps.Keys(user.Spec.Volumes)) {
 			mount := user.Spec.Volumes[name]
 			lender, lent, _ := mount.Lender(name)
 			v := spec.Volumes[lent]

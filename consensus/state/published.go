@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -64,7 +65,7 @@ func declaredPortClaims(a *App) (claims []portClaim) {
 	}
 	for _, spec := range specs {
 		ports := spec.EffectivePorts()
-		for _, name := range sortedKeys(ports) {
+		for _, name := range slices.Sorted(maps.Keys(ports)) {
 			switch p := ports[name]; {
 			case p.Publish != "":
 				claims = append(claims, portClaim{app: spec.Name, set: a.Set, name: name, port: p, first: int(p.Published().Port()), published: true})
@@ -109,7 +110,7 @@ func portClaims(s *State) (claims []portClaim) {
 	claims = append(claims, slices.DeleteFunc(listeners, func(c portClaim) bool { return !published[c.first] })...)
 	for p := range radix.Values(s.copies) {
 		e, _ := s.apps.Get([]byte(p.App))
-		for _, name := range sortedKeys(e.HostPorts(*p)) {
+		for _, name := range slices.Sorted(maps.Keys(e.HostPorts(*p))) {
 			if published[p.Ports[name]] {
 				claims = append(claims, listeningPortClaim(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
 			}

@@ -80,7 +80,7 @@ func (m *quorumRecoveryMerger) adoptMembership(survivors []Survivor) *topology.R
 		}
 	}
 
-	for _, id := range sortedKeys(revoked) {
+	for _, id := range slices.Sorted(maps.Keys(revoked)) {
 		if revoked[id] {
 			m.hosts.revokeIdentity(Revocation{ID: id, Index: m.tx.index})
 		}

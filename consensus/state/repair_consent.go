@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -23,7 +24,7 @@ func SensesOfRule(r intent.Reflex) []string {
 // administrators may declare these.
 func FindNewRepairConsent(s *State, intents intent.Intents) (declaration string, found bool) {
 	declared := repairRules(intents.Reflexes, intents.Apps)
-	for _, key := range sortedKeys(declared) {
+	for _, key := range slices.Sorted(maps.Keys(declared)) {
 		if stored, exists := s.reflexByKey(key); !exists || !sameEncoding(stored, declared[key]) {
 			return "reflex " + key, true
 		}
@@ -44,7 +45,7 @@ func FindNewRepairConsent(s *State, intents intent.Intents) (declaration string,
 		apps = append(apps, a.Spec)
 	}
 	stored := repairRules(reflexSpecs(s.reflexes), apps)
-	for _, key := range sortedKeys(stored) {
+	for _, key := range slices.Sorted(maps.Keys(stored)) {
 		for _, name := range SensesOfRule(stored[key]) {
 			if slices.Contains(changed, name) {
 				return "sense " + name + " of reflex " + key, true

@@ -66,7 +66,7 @@ func (r Restore) split(partBytes int) (parts []Restore, rest Restore) {
 	moveToParts(&r, partFor, func(r *Restore) *[]Stage { return &r.Stages })
 	moveToParts(&r, partFor, func(r *Restore) *[]Secret { return &r.Secrets })
 	moveToParts(&r, partFor, func(r *Restore) *[]HostBlock { return &r.HostBlocks })
-	for _, key := range sortedKeys(r.Differs) {
+	for _, key := range slices.Sorted(maps.Keys(r.Differs)) {
 		part := partFor(Differs{key: r.Differs[key]})
 		if part.Differs == nil {
 			part.Differs = Differs{}

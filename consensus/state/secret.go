@@ -217,7 +217,7 @@ func withSecretVersions(spec intent.App, versionFor func(name string, version in
 
 // checkVersionsExist rejects an app that uses a secret that does not exist, or a version that is retired or deleted.
 func (secrets Secrets) checkVersionsExist(spec intent.App) *topology.Rejected {
-	for _, name := range sortedKeys(spec.Secrets) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Secrets)) {
 		if spec.Secrets[name].Certificate != "" { // skip TLS certificates: the leader later updates apps that pin an outdated one
 			continue
 		}

@@ -50,7 +50,7 @@ func (p PutSecret) withNewValue(spec intent.App) intent.App {
 // Changes returns the changes that the command would make to the apps in s.
 func (p PutSecret) Changes(s *State) []intent.Change {
 	var put PutIntents
-	for _, name := range sortedKeys(p.Apps) {
+	for _, name := range slices.Sorted(maps.Keys(p.Apps)) {
 		a, _ := s.App(name)
 		put.Intents.Apps = append(put.Intents.Apps, p.withNewValue(a.Spec))
 	}
@@ -107,7 +107,7 @@ func (ed *secretEditor) put(c PutSecret) *topology.Rejected {
 
 // rollOut gives each app in c.Apps a new version that uses the secret value of c.
 func (ed *secretEditor) rollOut(c PutSecret) *topology.Rejected {
-	for _, name := range sortedKeys(c.Apps) {
+	for _, name := range slices.Sorted(maps.Keys(c.Apps)) {
 		e, ok := ed.state.apps.Get([]byte(name))
 		if version := c.Apps[name]; !ok || version == "" || len(version) > MaxID {
 			return reject(topology.RejectInvalid, "set secret %s: app %q does not exist, or its version has no valid name", c.Name, name)
@@ -263,7 +263,7 @@ func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.
 
 // firstRetiredSecretName returns the name of a secret whose value in spec is retired or deleted, or "".
 func (secrets Secrets) firstRetiredSecretName(spec intent.App) string {
-	for _, name := range sortedKeys(spec.Secrets) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Secrets)) {
 		if use := spec.Secrets[name]; !secrets.isCurrentOrInUse(StoredSecret(name, use), use.Version) {
 			return name
 		}

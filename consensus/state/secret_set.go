@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -33,7 +34,7 @@ func (p PutIntents) WithSecretVersionsPinned(s *State) intent.Intents {
 
 // secretChanges returns a change for each secret that the command adds or gives a new value.
 func secretChanges(s *State, put PutIntents) (list []intent.Change) {
-	for _, name := range sortedKeys(put.Secrets) {
+	for _, name := range slices.Sorted(maps.Keys(put.Secrets)) {
 		change := intent.Change{Op: intent.OpAdd, Kind: intent.ChangeSecret, Name: name, Fields: []intent.FieldChange{}}
 		x, exists := s.secrets.Get(name)
 		if exists {
@@ -50,7 +51,7 @@ func secretChanges(s *State, put PutIntents) (list []intent.Change) {
 // by hand. If the project that created the secret later sends that same value, the project may manage the secret again from
 // then on.
 func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *topology.Rejected {
-	for _, name := range sortedKeys(c.Secrets) {
+	for _, name := range slices.Sorted(maps.Keys(c.Secrets)) {
 		x, exists := ed.state.secrets.Get(name)
 		value := c.Secrets[name]
 		same := exists && value.ID == "" && value.Version == x.Current

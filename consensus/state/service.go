@@ -218,7 +218,7 @@ func servicePorts(spec intent.App, previous []topology.ServicePort) []topology.S
 		}
 	}
 
-	names := sortedKeys(spec.Ports)
+	names := slices.Sorted(maps.Keys(spec.Ports))
 	for _, rule := range []func(name string) int{
 		func(name string) int { return spec.Ports[name].Service },
 		func(name string) int { return spec.Ports[name].Static },
@@ -260,7 +260,7 @@ func PortsInsideNetNamespace(spec intent.App) map[string]int {
 		ports[name], taken[p.Static] = p.Static, true
 	}
 
-	for _, name := range sortedKeys(ports) {
+	for _, name := range slices.Sorted(maps.Keys(ports)) {
 		start := PortHash(topology.CopyKey{App: spec.Name}, name, servicePortCount)
 		for i := 0; ports[name] == 0; i++ {
 			if n := firstServicePort + (start+i)%servicePortCount; !taken[n] {

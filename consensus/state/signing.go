@@ -228,7 +228,7 @@ func (h HostAssignments) SignatureToVerify(digest string) (*Signature, error) {
 // versionsWithStoredSignature filters the Signed map of a restored app down to the versions whose signatures are in the keyring.
 func (kr *keyring) versionsWithStoredSignature(a App) map[string]string {
 	var signed map[string]string
-	for _, version := range sortedKeys(a.Signed) {
+	for _, version := range slices.Sorted(maps.Keys(a.Signed)) {
 		if kr.hasSignedAll(a.Signed[version], packagesNeedingSignature(a.Versions[version])) {
 			if signed == nil {
 				signed = map[string]string{}

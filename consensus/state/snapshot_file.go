@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -60,7 +62,7 @@ func (b Backup) Write(w io.Writer) error {
 	}
 	saved.State = state.Bytes()
 
-	for _, name := range sortedKeys(b.Seen.Hosts) {
+	for _, name := range slices.Sorted(maps.Keys(b.Seen.Hosts)) {
 		o := b.Seen.Hosts[name]
 		seen := savedHostObservation{Host: name, Seen: o}
 		seen.Seen.Copies = nil

@@ -243,8 +243,6 @@ func collectPlacements(seq iter.Seq[*Placement]) []Placement {
 	return list
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
-
 func sortedCopies[V any](m map[topology.CopyKey]V) []topology.CopyKey {
 	return slices.SortedFunc(maps.Keys(m), CompareKeys)
 }

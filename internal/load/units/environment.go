@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -42,7 +44,7 @@ func (s *service) convertEnvironment(settings []setting) error {
 		}
 	}
 
-	for _, name := range sortedKeys(s.env) {
+	for _, name := range slices.Sorted(maps.Keys(s.env)) {
 		s.declareVariable(name, s.env[name])
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -145,7 +146,7 @@ func (u *unitFile) addDropIns(m Machine) error {
 		}
 	}
 
-	for _, name := range sortedKeys(found) {
+	for _, name := range slices.Sorted(maps.Keys(found)) {
 		text, err := m.readFile(found[name])
 		if err != nil {
 			return fmt.Errorf("read the drop-in %s: %w", quote(found[name]), err)

@@ -343,7 +343,7 @@ func (s *service) addClosingNotes() {
 	if s.lost > 0 {
 		s.noteUnit("to keep the lost protections, put their lines below [Service] into %s on each host", s.dropIn())
 	}
-	for _, variable := range sortedKeys(s.secretOf) {
+	for _, variable := range slices.Sorted(maps.Keys(s.secretOf)) {
 		if first := slices.IndexFunc(s.services, func(o *service) bool { _, ok := o.app.Secrets[s.secretOf[variable]]; return ok }); s.services[first] == s {
 			s.noteUnit("%s looks like a password; before apply, run: ganglion secret set %s", variable, s.secretOf[variable])
 		}

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -207,5 +206,3 @@ func toName(s string) string {
 }
 
 func quote(s string) string { return textfile.QuoteArgForMessage(s) }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -49,10 +50,10 @@ func summarizeApp(app intent.App) string {
 			parts = append(parts, phrase.Plural(len(names), one, many)+" "+strings.Join(names, ", "))
 		}
 	}
-	list("port", "ports", sortedKeys(app.Ports))
+	list("port", "ports", slices.Sorted(maps.Keys(app.Ports)))
 	list("route", "routes", routes)
-	list("volume", "volumes", sortedKeys(app.Volumes))
-	list("secret", "secrets", sortedKeys(app.Secrets))
+	list("volume", "volumes", slices.Sorted(maps.Keys(app.Volumes)))
+	list("secret", "secrets", slices.Sorted(maps.Keys(app.Secrets)))
 	list("reflex", "reflexes", reflexes)
 	return strings.Join(parts, "; ")
 }

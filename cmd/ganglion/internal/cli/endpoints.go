@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -55,7 +56,7 @@ func printEndpoints(c *cli, list []api.Endpoint) {
 	}
 
 	for _, e := range list {
-		for _, name := range sortedKeys(e.Ports) {
+		for _, name := range slices.Sorted(maps.Keys(e.Ports)) {
 			cells := []string{e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name])}
 			if published {
 				cells = append(cells, orDash(e.Published[name]))

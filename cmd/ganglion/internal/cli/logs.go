@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -121,7 +123,7 @@ func (l *logsCmd) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	for _, id := range sortedKeys(l.lastChunks) {
+	for _, id := range slices.Sorted(maps.Keys(l.lastChunks)) {
 		l.printExitSeparator(l.lastChunks[id])
 	}
 
@@ -253,7 +255,7 @@ func (l *logsCmd) noteUnavailable(err error) {
 
 // flushPartialLines prints the buffered log lines that have no line end.
 func (l *logsCmd) flushPartialLines() {
-	for _, key := range sortedKeys(l.partialLines) {
+	for _, key := range slices.Sorted(maps.Keys(l.partialLines)) {
 		if id, _, _ := strings.Cut(key, " "); len(l.partialLines[key]) > 0 {
 			fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(l.lastChunks[id]), l.partialLines[key])
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -166,7 +167,7 @@ func nonFlagArgs(args []string) []string {
 // addForeignCommands registers hidden commands with the names that other tools use. Each fails with a hint at the ganglion
 // equivalent.
 func addForeignCommands(root *cobra.Command) {
-	for _, word := range sortedKeys(foreignCommandHints) {
+	for _, word := range slices.Sorted(maps.Keys(foreignCommandHints)) {
 		root.AddCommand(&cobra.Command{
 			Use: word, Hidden: true, DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -173,7 +174,7 @@ func printPublishedPorts(c *cli, list []topology.AppStatus, v troubles.Verdict) 
 		if st.Service == nil || i < 0 {
 			continue
 		}
-		for _, port := range sortedKeys(st.Service.Published) {
+		for _, port := range slices.Sorted(maps.Keys(st.Service.Published)) {
 			if at := st.Service.PublishedAt(st.Copies[i], port); at.IsValid() {
 				fmt.Fprintf(c.out, "%s answers at %s (port %s)\n", st.App, at, textfile.OneLine(port))
 			}

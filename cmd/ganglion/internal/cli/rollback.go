@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -101,7 +102,7 @@ func (c *rollbackCmd) commit(
 ) (changes []*client.Change[api.RollbackResponse], _ error) {
 	// The secrets go first, because an app goes back only to a value that is current or in use.
 	batch := c.cli.mesh().NewBatch(project)
-	for _, name := range sortedKeys(secrets) {
+	for _, name := range slices.Sorted(maps.Keys(secrets)) {
 		batch.RollbackSecret(name, secrets[name])
 	}
 	for _, app := range apps {
@@ -125,7 +126,7 @@ func (c *rollbackCmd) commit(
 	if err := batch.Commit(ctx); err != nil {
 		return nil, err
 	}
-	for _, name := range sortedKeys(secrets) {
+	for _, name := range slices.Sorted(maps.Keys(secrets)) {
 		fmt.Fprintf(c.cli.out, "secret %s goes back to its value v%d\n", name, secrets[name])
 	}
 	for i, app := range apps {

@@ -198,7 +198,7 @@ func keepAppsNeededForRun(d *client.Declaration, app string, deployed intent.Int
 		return slices.ContainsFunc(deployed.BackupTargets, func(old intent.BackupTarget) bool { return old.Name == t.Name })
 	})
 	d.Intents = intent.Intents{BackupTargets: targets}
-	for _, name := range sortedKeys(chosen) {
+	for _, name := range slices.Sorted(maps.Keys(chosen)) {
 		d.Intents.Apps = append(d.Intents.Apps, chosen[name])
 	}
 	slices.Sort(restarted)

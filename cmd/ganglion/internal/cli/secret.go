@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -190,7 +191,7 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 	case err != nil:
 		return fmt.Errorf("roll out secret %s v%d: %w", name, resp.Version, err)
 	case !s.format.isJSON():
-		fmt.Fprintf(s.cli.out, "%s v%d is rolled out to %s\n", name, resp.Version, strings.Join(sortedKeys(resp.Versions), ", "))
+		fmt.Fprintf(s.cli.out, "%s v%d is rolled out to %s\n", name, resp.Version, strings.Join(slices.Sorted(maps.Keys(resp.Versions)), ", "))
 	}
 	return nil
 }
@@ -260,7 +261,7 @@ func secretUsersText(x api.Secret) string {
 	}
 	var users []string
 
-	for _, app := range sortedKeys(versions) {
+	for _, app := range slices.Sorted(maps.Keys(versions)) {
 		if has := strings.Join(versions[app], ", "); has != fmt.Sprintf("v%d", x.Version) {
 			app += " (" + has + ")"
 		}

@@ -196,7 +196,7 @@ func serviceAddressText(st topology.AppStatus) string {
 	}
 
 	var published []string
-	for _, name := range sortedKeys(st.Service.Published) {
+	for _, name := range slices.Sorted(maps.Keys(st.Service.Published)) {
 		published = append(published, name+"="+portRangeText(st.Service.Published[name], st.Service.Counts[name]))
 	}
 	if len(published) > 0 {
@@ -204,7 +204,7 @@ func serviceAddressText(st topology.AppStatus) string {
 	}
 
 	var networks []string
-	for _, name := range sortedKeys(st.Service.Networks) {
+	for _, name := range slices.Sorted(maps.Keys(st.Service.Networks)) {
 		networks = append(networks, networkText(name, st.Service.Networks[name]))
 	}
 	if len(networks) > 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -190,7 +191,7 @@ func hostsOfCopies(list []topology.AppStatus) []string {
 			hosts[cp.Host] = true
 		}
 	}
-	return sortedKeys(hosts)
+	return slices.Sorted(maps.Keys(hosts))
 }
 
 // withEmptyLists replaces the nil list of copies and nil port maps of a status by empty ones, because scripts rely on them
@@ -453,7 +454,7 @@ func (c *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, 
 
 // forgetDeleted removes deleted apps from the tracker. It returns the last status of each, marked as stopped and without copies.
 func (t changeTracker) forgetDeleted(gone map[string]bool) (ended []topology.AppStatus) {
-	for _, app := range sortedKeys(gone) {
+	for _, app := range slices.Sorted(maps.Keys(gone)) {
 		var st topology.AppStatus
 		if json.Unmarshal([]byte(t[app]), &st) == nil {
 			st.State, st.Want, st.Ready, st.Why, st.Copies = topology.AppStopped, 0, 0, "", []topology.CopyStatus{}
