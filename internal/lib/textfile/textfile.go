@@ -4,50 +4,18 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const bom = "\ufeff"
-
-// Decode returns b without a byte-order mark and with LF line ends. UTF-16 with a mark, which
-// PowerShell writes, becomes UTF-8. Bytes of any other encoding stay, for the parser to refuse.
-func Decode(b []byte) []byte {
-	switch {
-	case bytes.HasPrefix(b, []byte("\xff\xfe")):
-		b = fromUTF16(b, binary.LittleEndian)
-	case bytes.HasPrefix(b, []byte("\xfe\xff")):
-		b = fromUTF16(b, binary.BigEndian)
-	}
-	b = bytes.TrimPrefix(b, []byte(bom))
-	if !bytes.Contains(b, []byte("\n")) {
-		return bytes.ReplaceAll(b, []byte("\r"), []byte("\n"))
-	}
-	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
-}
-
-// fromUTF16 converts UTF-16 to UTF-8. It returns b unchanged if it is not valid UTF-16.
-func fromUTF16(b []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, len(b)/2)
-	for i := range units {
-		units[i] = order.Uint16(b[2*i:])
-	}
-	runes := utf16.Decode(units)
-	if len(b)%2 != 0 || !slices.Equal(utf16.Encode(runes), units) {
-		return b
-	}
-	return []byte(string(runes))
-}
 
 // Hidden reports whether a file name begins with a dot. Such files are skipped, because macOS and Emacs leave ._web.hcl
 // and .#web.hcl beside web.hcl.

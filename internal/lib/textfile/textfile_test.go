@@ -16,8 +16,11 @@ func TestDecodeNormalizesEncodingsAndLineEnds(t *testing.T) {
 		"\ufeffa":               "a",
 		"\xff\xfe\xfc\x00":      "ü",
 		"\xfe\xff\x00\xfc":      "ü",
-		"\xff\xfea":             "\xff\xfea",
-		"\xff\xfe\x00\xd8a\x00": "\xff\xfe\x00\xd8a\x00", // half of a surrogate pair
+		"\xff\xfea":             "\xff",
+		"\xff\xfe\x00\xd8a\x00": "\xffa", // half of a surrogate pair
+		"a\r\r\nb":              "a\nb",
+		"\ufeffM\xfcnchen":      "M\xfcnchen",
+		"\ufeff\ufffd":          "\ufffd",
 		"M\xfcnchen":            "M\xfcnchen",
 	} {
 		if got := string(Decode([]byte(in))); got != want {
@@ -55,7 +58,7 @@ func FuzzDecode(f *testing.F) {
 		Decode([]byte(text))
 		DescribeUnexpectedChar([]byte(text))
 		DescribeBadShebang([]byte(text))
-		if !utf8.ValidString(text) || strings.Contains(text, "\r") {
+		if !utf8.ValidString(text) || strings.ContainsAny(text, "\r\ufffd") {
 			return
 		}
 		windows := bom + strings.ReplaceAll(text, "\n", "\r\n")

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Timeout bounds one post.
@@ -41,7 +43,7 @@ type Message struct {
 func (m *Message) AddHeaders(text string) error {
 	header := map[string]string{}
 	maps.Copy(header, m.Header)
-	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(textfile.Decode([]byte(text))), "\n") {
 		if strings.TrimSpace(line) == "" {
 			continue
 		}

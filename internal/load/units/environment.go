@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
@@ -23,7 +24,9 @@ func (s *service) convertEnvironment(settings []setting) error {
 	s.env["LANG"] = "C.UTF-8"
 	for _, name := range localeFiles {
 		if text, err := s.machine.readFile(name); err == nil && s.app.Place.Host != "" {
-			s.setVariables(text)
+			if err := s.setVariables(name, text); err != nil {
+				return err
+			}
 		}
 	}
 	if file, err := s.expand(s.last("Service", "PIDFile")); err == nil && path.IsAbs(file) {
@@ -91,7 +94,9 @@ func (s *service) readEnvironmentFile(st setting) error {
 		text, err := s.machine.readFile(file)
 		switch missing := errors.Is(err, fs.ErrNotExist); {
 		case err == nil:
-			s.setVariables(text)
+			if err := s.setVariables(file, text); err != nil {
+				return err
+			}
 		case missing && optional && s.app.Place.Host == "":
 			s.note(st, "this machine lacks the file; if the unit's host has it, convert there")
 		case missing && optional:
@@ -102,10 +107,15 @@ func (s *service) readEnvironmentFile(st setting) error {
 	return nil
 }
 
-func (s *service) setVariables(envFile []byte) {
-	for _, v := range parseEnvFile(strings.ReplaceAll(string(textfile.Decode(envFile)), "\r\n", "\n")) {
+// setVariables sets the variables of an environment file.
+func (s *service) setVariables(file string, text []byte) error {
+	for _, v := range parseEnvFile(string(textfile.Decode(text))) {
+		if !utf8.ValidString(v.name + v.value) {
+			return fmt.Errorf("%s: the variable %s is not UTF-8; save the file as UTF-8", quote(file), quote(v.name))
+		}
 		s.env[v.name] = v.value
 	}
+	return nil
 }
 
 // declareVariable adds a variable to the app, or a secret if it looks like a password.

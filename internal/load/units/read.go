@@ -8,9 +8,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/coreos/go-systemd/v22/unit"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -34,7 +36,7 @@ type setting struct{ section, key, value string }
 var (
 	// fileHeading matches the comment that systemctl cat prints above each file.
 	fileHeading = lazyregexp.New(`(?m)^# (/\S+\.(?:service|timer|socket|path|mount|target)(?:\.d/[^/\s]+\.conf)?|/\S+/(?:service|timer)\.d/[^/\s]+\.conf)[ \t]*$`)
-	sectionLine = lazyregexp.New(`(?m)^[ \t]*\[(Unit|Service|Timer|Socket)\][ \t\r]*$`)
+	sectionLine = lazyregexp.New(`(?m)^[ \t]*\[(Unit|Service|Timer|Socket)\][ \t]*$`)
 )
 
 // IsUnit reports whether a file is a unit of systemd, by its name or its text.
@@ -93,7 +95,7 @@ func findHeadings(text string) (headings [][]int) {
 
 // readFile returns the unit in a file, or the units in the output of systemctl cat.
 func readFile(f File, m Machine) (all []*unitFile, _ error) {
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(f.Text)))
+	text := string(textfile.Decode(f.Text))
 	headings := findHeadings(text)
 	isListing := len(headings) > 0 && strings.TrimSpace(text[:headings[0][0]]) == ""
 	if isUnitName(f.Path) && (!isListing || len(headings) == 1) { // people copy the heading into their files
@@ -151,7 +153,7 @@ func (u *unitFile) addDropIns(m Machine) error {
 		if err != nil {
 			return fmt.Errorf("read the drop-in %s: %w", quote(found[name]), err)
 		}
-		if err := u.add(name, strings.ReplaceAll(string(textfile.Decode(text)), "\r\n", "\n")); err != nil {
+		if err := u.add(name, string(textfile.Decode(text))); err != nil {
 			return err
 		}
 	}
@@ -172,6 +174,9 @@ func (u *unitFile) add(file, text string) error {
 	}
 
 	for _, o := range options {
+		if !utf8.ValidString(o.Section + o.Name + o.Value) {
+			return fmt.Errorf("%s: the line %s= is not UTF-8; save the file as UTF-8", quote(file), textfile.Escaped(clip.Quoted(o.Name)))
+		}
 		u.settings = append(u.settings, setting{o.Section, o.Name, strings.TrimSpace(strings.ReplaceAll(o.Value, "\\\n", " "))})
 	}
 	if len(u.settings)+len(u.strays) > maxSettings {
@@ -185,7 +190,7 @@ func (u *unitFile) add(file, text string) error {
 func (u *unitFile) withoutIgnoredLines(file, text string) string {
 	var out strings.Builder
 	continued, inSection := false, false
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(strings.ReplaceAll(text, "\r", "\n"), "\n") { // systemd also ends a line at a lone CR
 		switch bare := strings.TrimSpace(line); {
 		case strings.HasPrefix(bare, "#") || strings.HasPrefix(bare, ";"):
 			continue

@@ -166,6 +166,18 @@ func TestOutputOfSystemctlCatIsConverted(t *testing.T) {
 	}
 }
 
+func TestAnEnvironmentFileThatIsNotTextIsRefused(t *testing.T) {
+	for name, text := range map[string]string{
+		"Latin-1":        "PW=M\xfcnchen\n",
+		"damaged UTF-16": "\xff\xfeP\x00W\x00=\x00\x00\xd8a\x00\n\x00",
+	} {
+		unit := File{"a.service", []byte("[Service]\nExecStart=/bin/x\nEnvironmentFile=/etc/a")}
+		if _, err := Convert([]File{unit}, box("/etc/a", text), false); err == nil || !strings.Contains(err.Error(), "/etc/a: the variable PW is not UTF-8") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestUnitsThatUseOneDirectoryShareItsVolume(t *testing.T) {
 	for _, lines := range []string{"StateDirectory=shop/queue", "Environment=SHOP_DSN=file:/var/lib/shop/shop.db"} {
 		r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\n"+lines+"\n\n# /b.service\n[Service]\nExecStart=/bin/x\nStateDirectory=shop\n", box())
@@ -249,6 +261,7 @@ func TestUnconvertibleSystemdUnitIsRefusedWithOneReason(t *testing.T) {
 		{"a.service", start + "Environment=" + strings.Repeat("a", 5000), "break it with a backslash"},
 		{"a.service", start + strings.Repeat("Nice=1\n", maxSettings), "more than 2000 settings"},
 		{"a.service", strings.Repeat("\n", MaxFile+1), "more than 1 MiB"},
+		{"a.service", start + "Environment=PASSWORD=M\xfcnchen", "the line Environment= is not UTF-8"},
 		{"a.timer", "[Timer]\nOnCalendar=daily", "a.timer starts a.service; name that unit too"},
 		{"", start, "the output of systemctl cat"},
 		{"", "# /etc/systemd/system/a.socket\n[Socket]", "neither a service nor a timer"},

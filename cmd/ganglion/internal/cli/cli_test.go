@@ -178,7 +178,7 @@ held: 2 of 3 hosts
 nothing would move by itself; if those hosts were removed from the mesh:
 MOVES  FROM  TO  WHY
 web/0  h1    h3  removed
-HOST  STATE  COPIES  FREE CPU  FREE MEMORY       FREE PORTS
+HOST  STATE  COPIES  FREE CPU  FREE MEMORY     FREE PORTS
 h3    up     1 → 2   1.5 of 4  4 GiB of 8 GiB  8 of 10
 `
 	for _, tc := range []struct {

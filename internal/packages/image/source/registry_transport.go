@@ -20,6 +20,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // privateRegistriesEnv is the environment variable that lists the registries that may redirect to private addresses. With
@@ -83,7 +84,7 @@ func trustedCAs(host string) (*x509.CertPool, error) {
 			if err != nil && !errors.Is(err, os.ErrPermission) {
 				return nil, fmt.Errorf("read an authority of registry %s: %w", host, err)
 			}
-			pool.AppendCertsFromPEM([]byte(strings.TrimPrefix(string(pem), "\ufeff")))
+			pool.AppendCertsFromPEM(textfile.Decode(pem))
 		}
 	}
 	return pool, nil
