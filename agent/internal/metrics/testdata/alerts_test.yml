@@ -1,6 +1,6 @@
 # For promtool test rules. A sample every 30 s; the series of a host that stops leading go stale.
 rule_files:
-  - ../../../packaging/monitoring/alerts.yml
+  - ../../../../packaging/monitoring/alerts.yml
 evaluation_interval: 30s
 tests:
   - name: a degraded app stays pending through an election, and then recovers
