@@ -29,26 +29,26 @@ var seededBugs = []mutanttest.Bug{
 		Old: "c.reportCurrent = c.reported && c.obs.Generation == c.Generation", New: "c.reportCurrent = c.reported",
 	},
 	{
-		Name: "old copies prove the canary", File: "consensus/planner/rollout.go",
+		Name: "old copies prove the canary", File: "consensus/planner/rollouts.go",
 		Old: "\t\tcase c.Version != a.Version || c.isIgnoredByBudget():\n\t\tcase !c.healthy:", New: "\t\tcase c.isIgnoredByBudget():\n\t\tcase !c.healthy:",
 	},
-	{Name: "a failure is only noted", File: "consensus/planner/rollout.go", Old: "case onFailure == intent.OnFailureForward:", New: "case true:"},
+	{Name: "a failure is only noted", File: "consensus/planner/rollouts.go", Old: "case onFailure == intent.OnFailureForward:", New: "case true:"},
 	{Name: "a failure is not seen", File: "consensus/planner/copy_health.go", Old: "return c.obs.Failed || !c.ready", New: "return !c.ready"},
 	{Name: "no deadline", File: "consensus/planner/copy_health.go", Old: " || !c.ready && c.unreadyFor() >= c.app.deadline && !c.isSpared()", New: ""},
 	{Name: "a migration has a deadline", File: "consensus/planner/copy_health.go", Old: "c.app.deadline && !c.isSpared()", New: "c.app.deadline"},
 	{Name: "a migration that ends late flaps", File: "consensus/planner/copy_health.go", Old: "lapsed := c.obs", New: "lapsed := true || c.obs"},
 	{
-		Name: "shared volumes get no surge copy", File: "consensus/state/model_rollout.go",
+		Name: "shared volumes get no surge copy", File: "consensus/state/rollouts.go",
 		Old: "(!a.KeepsData() || a.canShareVolumesWithSurge())", New: "!a.KeepsData()",
 	},
-	{Name: "stop-first gets a surge copy", File: "consensus/state/model_rollout.go", Old: "a.Spec.Update.Order != intent.OrderStopFirst &&", New: ""},
+	{Name: "stop-first gets a surge copy", File: "consensus/state/rollouts.go", Old: "a.Spec.Update.Order != intent.OrderStopFirst &&", New: ""},
 	{
 		Name: "a copy that died is well again", File: "consensus/planner/copy_health.go",
 		Old: "return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())", New: "return c.Version == c.app.Version && c.isFailing()",
 	},
 	{Name: "flapping is not seen", File: "consensus/planner/copy_health.go", Old: " || c.isFlapping()\n", New: "\n"},
 	{
-		Name: "hold goes back", File: "consensus/planner/rollout.go",
+		Name: "hold goes back", File: "consensus/planner/rollouts.go",
 		Old: "case a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold:", New: "case a.NewVersionNotYetStable():",
 	},
 	{Name: "what is held goes on", File: "consensus/planner/view.go", Old: "halted: e.Rollout.Outcome == topology.OutcomeHeld,", New: ""},
@@ -64,24 +64,24 @@ var seededBugs = []mutanttest.Bug{
 		Name: "surge copies do not count as exposed", File: "consensus/planner/disruption_budget.go",
 		Old: "case !c.healthy && c.Version == a.Version && !c.isIgnoredByBudget():\n\t\t\tt.tryingNewVersion++", New: "case false:",
 	},
-	{Name: "a budget blocks a repair", File: "consensus/planner/rollout_step.go", Old: "if !repairs && (", New: "if (repairs || true) && ("},
+	{Name: "a budget blocks a repair", File: "consensus/planner/rollouts_step.go", Old: "if !repairs && (", New: "if (repairs || true) && ("},
 	{
-		Name: "the broken copy waits for its turn", File: "consensus/planner/rollout_step.go",
+		Name: "the broken copy waits for its turn", File: "consensus/planner/rollouts_step.go",
 		Old: "{priorityBroken, priorityUnready, priorityReady}", New: "{priorityUnready, priorityBroken, priorityReady}",
 	},
 	{
-		Name: "an update ignores min_ready", File: "consensus/planner/rollout_step.go",
+		Name: "an update ignores min_ready", File: "consensus/planner/rollouts_step.go",
 		Old: "p.view.minReadyRefusal(c); why != \"\"", New: "p.view.minReadyRefusal(); why != \"\"",
 	},
 	{Name: "a move ignores min_ready", File: "consensus/planner/move.go", Old: "p.draft.blockedByMinReady(c, \"waits to leave \"+c.Host) || ", New: ""},
-	{Name: "a move of data ignores min_ready", File: "consensus/planner/home.go", Old: "p.draft.blockedByMinReady(c, \"waits to leave \"+c.Host) || ", New: ""},
+	{Name: "a move of data ignores min_ready", File: "consensus/planner/volumes.go", Old: "p.draft.blockedByMinReady(c, \"waits to leave \"+c.Host) || ", New: ""},
 	{Name: "min_ready holds a repair", File: "consensus/planner/min_ready.go", Old: "return c.ready && !c.done", New: "return !c.done"},
 	{Name: "the selected copy stops with the others", File: "consensus/planner/roles.go", Old: "return c.roleRank > 0 &&", New: "return false &&"},
 	{Name: "a withdrawal costs capacity", File: "consensus/planner/withdraw_traffic.go", Old: "healthy+soon-serving,", New: "healthy+soon-serving+1,"},
-	{Name: "no canary", File: "consensus/planner/rollout.go", Old: "case a.canaryCount() > 0:", New: "case false:"},
-	{Name: "the canary is not waited for", File: "consensus/planner/rollout.go", Old: "\t\tif a.canariesHealthy() {", New: "		if true {"},
+	{Name: "no canary", File: "consensus/planner/rollouts.go", Old: "case a.canaryCount() > 0:", New: "case false:"},
+	{Name: "the canary is not waited for", File: "consensus/planner/rollouts.go", Old: "\t\tif a.canariesHealthy() {", New: "		if true {"},
 	{
-		Name: "a rollback goes through the canary", File: "consensus/planner/rollout.go",
+		Name: "a rollback goes through the canary", File: "consensus/planner/rollouts.go",
 		Old: "a.Rollout.Back || a.Spec.Singleton || a.IsJob()", New: "a.Spec.Singleton || a.IsJob()",
 	},
 	{
@@ -107,7 +107,7 @@ var seededBugs = []mutanttest.Bug{
 	},
 	{Name: "who takes over need not be well", File: "consensus/planner/replacement.go", Old: "if !c.healthy || c.host", New: "if c.host"},
 	{
-		Name: "the smoke check is left out", File: "consensus/planner/rollout.go",
+		Name: "the smoke check is left out", File: "consensus/planner/rollouts.go",
 		Old: "if smoke && a.Rollout.Phase != topology.PhaseSmoke", New: "if false && smoke && a.Rollout.Phase != topology.PhaseSmoke",
 	},
 	{Name: "a failed smoke check passes", File: "consensus/planner/smoke.go", Old: "case c.obs.SmokeEnd == state.SmokeFailed:", New: "case false:"},
@@ -116,23 +116,23 @@ var seededBugs = []mutanttest.Bug{
 		Old: "if !c.reported || c.obs.Smoke != r.SmokeID {", New: "if !c.reported || c.obs.Smoke == 0 {",
 	},
 	{
-		Name: "the second set takes over unproved", File: "consensus/planner/rollout.go",
+		Name: "the second set takes over unproved", File: "consensus/planner/rollouts.go",
 		Old: "return proved >= least && (proved > 0 || a.want == 0)", New: "return true",
 	},
 	{Name: "what was taken from a host is forgotten", File: "consensus/planner/orphan.go", Old: "case h.mayStillRun(orphan):", New: "case false:"},
-	{Name: "a lost host's copies begin all at once", File: "consensus/planner/scheduler.go", Old: "if n.paced && h.starting", New: "if false && h.starting"},
+	{Name: "a lost host's copies begin all at once", File: "consensus/planner/placement_scheduler.go", Old: "if n.paced && h.starting", New: "if false && h.starting"},
 	{
-		Name: "a stage does not wait", File: "consensus/planner/rule_stages.go",
+		Name: "a stage does not wait", File: "consensus/planner/reflexes.go",
 		Old: "if left := bake - p.view.obs.Staged[st.Step]; left > 0 {", New: "if left := bake - p.view.obs.Staged[st.Step]; left > bake {",
 	},
-	{Name: "lost hosts prove a stage", File: "consensus/planner/rule_stages.go", Old: "return !ok || !h.reporting", New: "return !ok || h == nil"},
-	{Name: "trouble is not heard", File: "consensus/planner/rule_stages.go", Old: "o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != \"\"", New: "false"},
+	{Name: "lost hosts prove a stage", File: "consensus/planner/reflexes.go", Old: "return !ok || !h.reporting", New: "return !ok || h == nil"},
+	{Name: "trouble is not heard", File: "consensus/planner/reflexes.go", Old: "o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != \"\"", New: "false"},
 	{
-		Name: "an act is not held against its stage", File: "consensus/state/rule_stages.go",
+		Name: "an act is not held against its stage", File: "consensus/state/reflexes_stages.go",
 		Old: "if why := ed.state.WhyRuleMayNotAct(ref, host); why != \"\" {", New: "if why := ed.state.WhyRuleMayNotAct(ref, host); false && why != \"\" {",
 	},
 	{
-		Name: "what was taken back acts on", File: "consensus/state/rule_stages.go",
+		Name: "what was taken back acts on", File: "consensus/state/reflexes_stages.go",
 		Old: "case ReachAll:\n		return true", New: "case ReachAll, ReachTaken:\n		return true",
 	},
 	{
@@ -144,21 +144,21 @@ var seededBugs = []mutanttest.Bug{
 		Old: "c.isStoppedByUser() || c.noPlaceReason != \"\" ||", New: "c.isStoppedByUser() ||",
 	},
 	{
-		Name: "hosts that are lost with a version do not count", File: "consensus/planner/unschedulable.go",
+		Name: "hosts that are lost with a version do not count", File: "consensus/planner/placement_unschedulable.go",
 		Old: "len(c.app.hostsLostDuringRollout) < 2 && !failed", New: "true || !failed",
 	},
 	{Name: "a drain stops what could move", File: "consensus/planner/drain.go", Old: "case why == \"\" || held ||", New: "case held ||"},
-	{Name: "a copy leaves its data", File: "consensus/planner/home.go", Old: "return r.home == nil || r.home.IsOn(h.Host)", New: "return true"},
+	{Name: "a copy leaves its data", File: "consensus/planner/volumes.go", Old: "return r.home == nil || r.home.IsOn(h.Host)", New: "return true"},
 	{
-		Name: "data is complete while its copy runs", File: "consensus/planner/home.go",
+		Name: "data is complete while its copy runs", File: "consensus/planner/volumes.go",
 		Old: "case !c.isConfirmedStopped() && !(sourceLost && dataReady) || c.singletonCouldStillBeRunning():", New: "case c.singletonCouldStillBeRunning():",
 	},
 	{
-		Name: "a copy does not wait for its data", File: "consensus/planner/home.go",
+		Name: "a copy does not wait for its data", File: "consensus/planner/volumes.go",
 		Old: "dataReady := transfer.Empty || transfer.Final && progress.Done", New: "dataReady := transfer.Empty || transfer.Final",
 	},
 	{
-		Name: "done when one copy is", File: "consensus/planner/rollout.go", Old: "if t := a.countDisruptions(); " +
+		Name: "done when one copy is", File: "consensus/planner/rollouts.go", Old: "if t := a.countDisruptions(); " +
 			"t.unhealthy > 0 || t.leaving > 0 || t.tryingNewVersion > 0 {", New: "if t := a.countDisruptions(); t.outdated > 0 {",
 	},
 }

@@ -39,7 +39,7 @@ var dataBugs = []mutanttest.Bug{
 var leaderBugs = []mutanttest.Bug{
 	{Name: "a shut gate holds no copy", File: "consensus/planner/failure_gate.go", Old: "return g.shut || g.mayShut }", New: "return g.mayShut }"},
 	{Name: "one host shuts the gate", File: "consensus/planner/failure_gate.go", Old: "unhealthy*10 > max(10, hosts*3)", New: "unhealthy > 0"},
-	{Name: "runs overlap", File: "consensus/planner/job.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
+	{Name: "runs overlap", File: "consensus/planner/jobs.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
 }
 
 func TestSeededBugsStillApplyAsPatchesToTheCurrentSource(t *testing.T) {

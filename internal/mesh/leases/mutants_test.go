@@ -12,7 +12,7 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of the action b
 // seededBugs are defects of the action budget (S7), between the log and the host that spends it.
 // Each replaces Old, which occurs once in the file.
 var seededBugs = []mutanttest.Bug{
-	{Name: "budget not escrowed", File: "consensus/state/action_budget.go", Old: "left.tokensInUse()+c.Tokens > total", New: "c.Tokens > total"},
+	{Name: "budget not escrowed", File: "consensus/state/reflexes_budget.go", Old: "left.tokensInUse()+c.Tokens > total", New: "c.Tokens > total"},
 	{
 		Name: "a permit counts from when it is given", File: "internal/mesh/leases/budget_tokens.go",
 		Old: "addClockDriftMargin(state.BudgetWindow + grant.Time*10/9)", New: "state.BudgetWindow",

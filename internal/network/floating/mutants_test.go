@@ -69,16 +69,16 @@ var seededBugs = []mutanttest.Bug{
 		New: "return attempt.sentAt + leaseDuration + leaseDuration/2, attempt.pauses == h.pauses",
 	},
 	{
-		Name: "it is granted while another has it", File: "consensus/planner/address.go",
+		Name: "it is granted while another has it", File: "consensus/planner/network.go",
 		Old: "\t\tcase l.live:\n\t\t\tp.draft.wakeAfter(l.left)\n\t\t\tcontinue\n", New: "",
 	},
-	{Name: "it lapses before its grace is over", File: "consensus/planner/lease.go", Old: "o.Age >= l.Timers.Grace:", New: "o.Age >= l.Timers.Grace/2:"},
+	{Name: "it lapses before its grace is over", File: "consensus/planner/leases.go", Old: "o.Age >= l.Timers.Grace:", New: "o.Age >= l.Timers.Grace/2:"},
 	{
-		Name: "it is granted in a freeze", File: "consensus/planner/address.go",
+		Name: "it is granted in a freeze", File: "consensus/planner/network.go",
 		Old: "case p.view.obs.Freeze.All, p.isOwnedByHost(addr):", New: "case p.isOwnedByHost(addr):",
 	},
 	{
-		Name: "the failure gate holds a free address back", File: "consensus/planner/address.go",
+		Name: "the failure gate holds a free address back", File: "consensus/planner/network.go",
 		Old: "case p.view.obs.Freeze.All,", New: "case p.view.obs.Freeze.All, p.draft.gate.shut,",
 	},
 	{Name: "it stays for as long as requests are open", File: "internal/network/floating/reconcile.go", Old: "now-h.drainingSince < longest &&", New: "longest > 0 &&"},
