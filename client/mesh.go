@@ -45,12 +45,6 @@ func (c *Client) SetMesh(ctx context.Context, req api.MeshSettings) (api.MeshSet
 	return postOnce[api.MeshSet](ctx, c, "/v1/mesh", req)
 }
 
-// RecoverQuorum makes a working mesh of the hosts that are left after most voters were lost, or with
-// req.Plan only describes that. It can be repeated after any error.
-func (c *Client) RecoverQuorum(ctx context.Context, req api.QuorumRequest) (api.QuorumPlan, error) {
-	return postOnce[api.QuorumPlan](ctx, c, "/v1/recover", req)
-}
-
 // Peers lists the Raft servers.
 func (c *Client) Peers(ctx context.Context) ([]api.Peer, error) {
 	return get[[]api.Peer](ctx, c, "/v1/peers", nil)
@@ -64,17 +58,6 @@ func (c *Client) NATS(ctx context.Context) (api.NATS, error) {
 // Usage returns the CPU time and the memory use of all copies, by host.
 func (c *Client) Usage(ctx context.Context) ([]api.HostUsage, error) {
 	return get[[]api.HostUsage](ctx, c, "/v1/usage", nil)
-}
-
-// Freeze suspends the automatic actions of the mesh. It needs no leader.
-func (c *Client) Freeze(ctx context.Context, req api.FreezeRequest) (api.FreezeState, error) {
-	return postOnce[api.FreezeState](ctx, c, "/v1/freeze", req)
-}
-
-// Thaw resumes automatic actions by lifting every freeze that the leader knows of. To lift freezes that have not reached the
-// leader yet, read them with [Local.Freeze] and include them in the request.
-func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState, error) {
-	return postOnce[api.FreezeState](ctx, c, "/v1/thaw", req)
 }
 
 // Snapshot returns the state of the mesh, without its keys.

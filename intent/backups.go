@@ -1,204 +1,144 @@
 package intent
 
 import (
-	"path"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// BackupTarget is a restic repository that takes the backups of volumes, and of the mesh itself.
-// No credential is part of the declaration.
-type BackupTarget struct {
-	Name string `json:"name" hcl:",label"`
-	// Repository is the location of the repository in restic's syntax: an absolute path, or a location after one of the
-	// prefixes sftp:, rest:, s3:, b2:, azure:, gs: and swift:.
-	Repository string `json:"repository"`
-	Password   string `json:"password"` // name of the secret with the repository's password
-	// Secrets maps environment variables of restic to the names of the secrets that hold their values.
-	Secrets    map[string]string `json:"secrets,omitempty"`
-	Env        map[string]string `json:"env,omitempty"`         // environment variables for restic that are not secret
-	SSHKey     string            `json:"ssh_key,omitempty"`     // for sftp: name of the secret with the private key
-	KnownHosts string            `json:"known_hosts,omitempty"` // for sftp: the server's keys, as ssh-keyscan prints them
-	// Check is the schedule on which old backups are removed and the repository is checked. Default "37 3 * * *".
-	Check string      `json:"check,omitempty"`
-	Mesh  *MeshBackup `json:"mesh,omitempty"` // backs up declarations, secrets and packages
-	// AppendOnly says that the storage refuses deletions. The scheduled check then removes no old backups, regardless of any
-	// keep setting.
-	AppendOnly bool `json:"append_only,omitempty"`
+// Backup configures restic backups of an app's volumes. By default they are read from the volumes' mirror.
+type Backup struct {
+	To       string `json:"to"`                 // name of a backup target; required
+	Schedule string `json:"schedule,omitempty"` // when backups are made, written like a job's schedule; default "@hourly"
+	Keep     Keep   `json:"keep,omitzero"`      // which backups are kept; its defaults apply only if none of its fields is set
+	// Files backs up the live files on the copy's own host, while the copy writes to them. It does not suit a database.
+	Files bool `json:"files,omitempty"`
+	// Dump backs up the output of a command on the copy's own host, instead of the files.
+	Dump *Dump `json:"dump,omitempty"`
+	// Verify makes the mesh test a restore of the latest backup on a schedule.
+	Verify *Verify `json:"verify,omitempty"`
 }
 
-// MeshBackup makes a backup target receive the snapshot of the mesh itself, with its keys and the packages in use.
-type MeshBackup struct {
-	Schedule string `json:"schedule,omitempty"` // when the mesh is backed up, written like a job's schedule; default "@daily"
-	Keep     Keep   `json:"keep,omitzero"`      // which backups are kept; the defaults are the same as for volume backups
+// Verify configures a regular proof. The proof restores the latest backup into a temporary copy of the app, which has
+// no network access. It then starts that copy and runs the app's checks.
+type Verify struct {
+	Schedule string `json:"schedule,omitempty"` // when the restore is tested, written like a job's schedule; default "@weekly"
+	// Command is an extra test of the restored data, and must exit with 0. It runs in the temporary copy after the checks,
+	// as with ganglion exec. With FilesOnly it runs in the place of the app, and reads a dump from its standard input.
+	Command []string `json:"command,omitempty"`
+	// FilesOnly restores and compares the files, and does not start the app. It suits an app that cannot start alone.
+	FilesOnly bool `json:"files_only,omitempty"`
 }
 
-const (
-	defaultTargetCheck  = "37 3 * * *" // a check locks the repository, so it avoids the full hours, at which backups begin
-	defaultMeshSchedule = "@daily"
-	maxTargetVariables  = 32
-	maxKnownHosts       = 16 << 10
-)
-
-func (t BackupTarget) withDefaults() BackupTarget {
-	setDefault(&t.Check, defaultTargetCheck)
-	t.Mesh = mapPointer(t.Mesh, func(m MeshBackup) MeshBackup {
-		setDefault(&m.Schedule, defaultMeshSchedule)
-		setDefault(&m.Keep, DefaultKeep())
-		return m
-	})
-	return t
+// Dump holds the commands that export and import a copy's data. They run beside the copy, as with ganglion exec. Each is an
+// argv without a shell and without placeholders.
+type Dump struct {
+	Command []string `json:"command"` // writes the data to its standard output, and exits with 0
+	// Restore is the command that loads a dump from its standard input into a copy that has started with empty volumes.
+	Restore []string `json:"restore"`
 }
 
-func (t BackupTarget) withoutDefaults() BackupTarget {
-	clearDefault(&t.Check, defaultTargetCheck)
-	t.Mesh = mapPointer(t.Mesh, func(m MeshBackup) MeshBackup {
-		clearDefault(&m.Schedule, defaultMeshSchedule)
-		clearDefault(&m.Keep, DefaultKeep())
-		return m
-	})
-	return t
+// AtHome reports whether the backup is made on the host that has the copy's data, and not from a mirror.
+func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
+
+// Keep is the retention policy for backups, as in restic. It retains the newest backups, and one backup each for a number of
+// hours, days, weeks, months and years. Periods without a backup are not counted.
+type Keep struct {
+	Last    int `json:"last,omitempty" hcl:",nonzero"`    // how many of the newest backups are kept; default 10
+	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // how many hourly backups are kept; default 24
+	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // how many daily backups are kept; default 14
+	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // how many weekly backups are kept; default 8
+	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // how many monthly backups are kept; default 12
+	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // how many yearly backups are kept; default: none
 }
 
-// Validate returns the problems of one backup target. Their field paths are relative to the target.
-func (t BackupTarget) Validate() error { return asError(t.problems()) }
+// DefaultKeep returns the retention policy of a backup that declares none.
+func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8, Monthly: 12} }
 
-func (t BackupTarget) problems() []Problem {
-	var collector problemCollector
-	f := collector.rootFieldPath()
-	f.at("name").failIf(syntax.CheckName(t.Name))
+// Backup returns the backup of the app's volumes, with its defaults.
+func (a App) Backup() (Backup, bool) {
+	for _, v := range a.Volumes { // all volumes that declare a backup declare the same one
+		if v.Backup != nil {
+			return v.Backup.withDefaults(), true
+		}
+	}
+	return Backup{}, false
+}
 
-	checkRepository(f.at("repository"), t.Repository)
-	if t.Password == "" {
-		f.at("password").fail("the name of a secret is required, as in password = \"restic-password\"")
+func (b Backup) withDefaults() Backup {
+	setDefault(&b.Schedule, defaultBackupSchedule)
+	setDefault(&b.Keep, DefaultKeep())
+	b.Verify = mapPointer(b.Verify, func(v Verify) Verify { setDefault(&v.Schedule, defaultVerifySchedule); return v })
+	return b
+}
+
+func (b Backup) withoutDefaults() Backup {
+	clearDefault(&b.Schedule, defaultBackupSchedule)
+	clearDefault(&b.Keep, DefaultKeep())
+	b.Verify = mapPointer(b.Verify, func(v Verify) Verify { clearDefault(&v.Schedule, defaultVerifySchedule); return v })
+	return b
+}
+
+func (b Backup) check(f field) {
+	if b.To == "" {
+		f.at("to").fail("the name of a backup target is required, as in to = \"offsite\"")
 	} else {
-		f.at("password").checkSecretName(t.Password)
+		f.at("to").failIf(syntax.CheckName(b.To))
 	}
-	t.checkVariables(f)
-	t.checkSSH(f)
+	f.at("schedule").failIf(checkSchedule(b.Schedule))
+	b.Keep.checkRetentionCounts(f.at("keep"))
+}
 
-	if t.Check != "" {
-		f.at("check").failIf(checkSchedule(t.Check))
+// WhyNoDump returns the reason why the app cannot be backed up with a dump command, or "".
+func (a App) WhyNoDump() string {
+	if a.Once || a.Schedule != "" {
+		return "a job has no copy that keeps running"
 	}
-	if t.Mesh != nil {
-		if t.Mesh.Schedule != "" {
-			f.at("mesh.schedule").failIf(checkSchedule(t.Mesh.Schedule))
+	for _, name := range sortedKeys(a.Volumes) {
+		if a.Volumes[name].Shared {
+			return "volume " + syntax.Quote(name) + " is shared, and a restore would empty it under the other copies"
 		}
-		t.Mesh.Keep.checkRetentionCounts(f.at("mesh.keep"))
 	}
-
-	return collector.problems
+	return ""
 }
 
-// checkSecretName validates the name of a secret. The message does not quote name, which may be the secret's value,
-// written there by mistake.
-func (f field) checkSecretName(name string) {
-	if syntax.CheckName(name) != nil {
-		f.fail("want the name of a secret, not its value; store the value with ganglion secret set NAME")
-	}
-}
-
-// checkRepository validates a restic repository. Its messages quote no part of the repository, which may hold a credential.
-func checkRepository(f field, repository string) {
-	kind, location, _ := strings.Cut(repository, ":")
-	switch {
-	case repository == "":
-		f.fail("a repository is required, as in repository = \"s3:https://s3.example.com/bucket\"")
-	case len(repository) > syntax.MaxText || strings.ContainsFunc(repository, func(r rune) bool { return r < ' ' || r == 0x7f }):
-		f.fail("want one line of at most %d bytes", syntax.MaxText)
-	case strings.HasPrefix(repository, "/"):
-		if repository == "/" || path.Clean(repository) != strings.TrimSuffix(repository, "/") {
-			f.fail("want the plain absolute path of a directory")
-		}
-	case location == "" || !slices.Contains([]string{"sftp", "rest", "s3", "b2", "azure", "gs", "swift"}, kind):
-		f.fail("want an absolute path, or one of sftp:, rest:, s3:, b2:, azure:, gs: and swift: before a location")
-	case kind == "sftp":
-		checkSFTP(f, location)
-	case strings.ContainsAny(location, "@?"):
-		f.fail("it holds credentials, which every operator could read; name them in secrets, as RESTIC_REST_PASSWORD or AWS_SECRET_ACCESS_KEY")
-	}
-}
-
-// checkSFTP validates user@host:/path or //user@host:port//path.
-func checkSFTP(f field, location string) {
-	server, _, _ := strings.Cut(strings.TrimPrefix(location, "//"), "/")
-	user, host := "", server
-	if i := strings.LastIndex(server, "@"); i >= 0 {
-		user, host = server[:i], server[i+1:]
-	}
-	switch {
-	case strings.Contains(user, ":"):
-		f.fail("it holds a password, which ssh does not take; name a secret in ssh_key")
-	case host == "" || strings.HasPrefix(host, "-") || strings.HasPrefix(user, "-") || strings.ContainsAny(server, " \"'`$\\;&|<>()%"):
-		f.fail("want a server as in sftp:backup@nas.example.com:/srv/restic")
-	}
-}
-
-func (t BackupTarget) checkSSH(f field) {
-	if !strings.HasPrefix(t.Repository, "sftp:") {
-		if t.SSHKey != "" || t.KnownHosts != "" {
-			f.fail("ssh_key and known_hosts belong to an sftp: repository")
-		}
+func (a App) checkDump(f field, b Backup) {
+	if b.Dump == nil {
 		return
 	}
-	if t.SSHKey == "" {
-		f.at("ssh_key").fail("an sftp: repository needs the name of a secret with a private key")
-	} else {
-		f.at("ssh_key").checkSecretName(t.SSHKey)
+	if b.Files {
+		f.fail("a backup has either the files or a dump; remove one")
+	} else if why := a.WhyNoDump(); why != "" {
+		f.fail("%s; remove dump to back up the mirror", why)
 	}
-	if strings.TrimSpace(t.KnownHosts) == "" {
-		f.at("known_hosts").fail("an sftp: repository needs the server's keys, as ssh-keyscan prints them")
-	}
-	f.at("known_hosts").checkText(strings.ReplaceAll(t.KnownHosts, "\n", " "), maxKnownHosts)
+	a.checkBackupCommand(f.at("command"), "a dump", b.Dump.Command)
+	a.checkBackupCommand(f.at("restore"), "a dump", b.Dump.Restore)
 }
 
-func (t BackupTarget) checkVariables(f field) {
-	if n := len(t.Env) + len(t.Secrets); n > maxTargetVariables {
-		f.fail("%d variables; at most %d are allowed", n, maxTargetVariables)
+func (a App) checkProof(f field, v *Verify) {
+	if v == nil {
 		return
 	}
-
-	for _, name := range sortedKeys(t.Secrets) {
-		if at := f.at("secrets").key(name); at.checkResticVariable(name) {
-			at.checkSecretName(t.Secrets[name])
-		}
-	}
-
-	for _, name := range sortedKeys(t.Env) {
-		at := f.at("env").key(name)
-		_, twice := t.Secrets[name]
-		switch {
-		case !at.checkResticVariable(name):
-		case twice:
-			at.fail("%s is set by secrets too; keep one", syntax.Quote(name))
-		case slices.Contains([]string{"KEY", "PASSWORD", "SECRET", "TOKEN", "SAS"}, name[strings.LastIndex(name, "_")+1:]):
-			at.fail("every operator could read this credential; store it with ganglion secret set NAME, and write secrets = { %s = \"NAME\" }", name)
-		default:
-			at.checkText(t.Env[name], syntax.MaxText)
-		}
+	f.at("schedule").failIf(checkSchedule(v.Schedule))
+	if len(v.Command) > 0 {
+		a.checkBackupCommand(f.at("command"), "a proof", v.Command)
 	}
 }
 
-// checkResticVariable reports whether a backup target may set the environment variable name, and records a problem if
-// not. Only listed variables are allowed, because many others make restic run or load further code, or replace the
-// agent's settings.
-func (f field) checkResticVariable(name string) bool {
-	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-	known := slices.ContainsFunc([]string{"AWS_", "MINIO_", "B2_", "AZURE_", "GOOGLE_", "OS_", "ST_", "RESTIC_AWS_"}, begins) ||
-		slices.Contains([]string{
-			"RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD", "RESTIC_CACERT", "RESTIC_TLS_CLIENT_CERT", "RESTIC_COMPRESSION", "RESTIC_PACK_SIZE",
-			"RESTIC_READ_CONCURRENCY", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "GOMAXPROCS", "GOGC",
-		}, name)
-	runsCode := slices.Contains([]string{
-		"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AZURE_FORCE_CLI_CREDENTIAL", "GOOGLE_EXTERNAL_ACCOUNT_ALLOW_EXECUTABLES",
-	}, name)
-
-	if len(name) > maxEnvName || !envForm().MatchString(name) || !known || runsCode {
-		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates",
-			syntax.Quote(name))
-		return false
+// checkBackupCommand validates a dump, restore or verify command, which runs beside a copy. purpose names it in messages.
+func (a App) checkBackupCommand(f field, purpose string, argv []string) {
+	for i, word := range argv {
+		if names, _ := syntax.Placeholders(word); len(names) > 0 {
+			f.item(i).fail("${%s}: %s has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0], purpose)
+			return
+		}
 	}
-	return true
+	checkCommand(f, argv, a.Run.hasPackageOrImage(), nil)
+}
+
+func (k Keep) checkRetentionCounts(f field) {
+	counts := []int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
+	if slices.Min(counts) < 0 || slices.Max(counts) > maxKeep {
+		f.fail("a number is out of bounds; want 0 to %d", maxKeep)
+	}
 }

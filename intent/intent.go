@@ -215,32 +215,3 @@ type Stop struct {
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
 	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // wait between a copy's removal from the service address and the signal, at least 1ms; default 1s with ports, else none
 }
-
-// Reflex is an automation rule that each host evaluates locally: when a condition holds, the host runs actions.
-type Reflex struct {
-	Name     string   `json:"name" hcl:",label"`
-	When     string   `json:"when" hcl:",expr"`            // the condition; required
-	Clear    string   `json:"clear,omitempty" hcl:",expr"` // the condition that ends the incident; default: the rule's condition becomes false
-	For      Duration `json:"for,omitempty"`               // how long the condition must hold before the rule fires
-	ClearFor Duration `json:"clear_for,omitempty"`         // how long the clearing condition must hold before the incident ends
-	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
-	Act      []Action `json:"act"`                         // the actions, as steps that are tried in order; required
-	Cooldown Duration `json:"cooldown,omitempty"`          // minimum time between two actions on one target; default 1m, or none for a rule that fires on a single event
-	Limit    string   `json:"limit,omitempty"`             // Limit is the rate limit of the rule's actions on one host. Default "5/10m". The default is higher for rules that only report, or that restart exited copies.
-	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
-	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
-	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
-	// LocalRepair is an administrator's consent to the commands, senses and units of this rule, on the hosts that take host
-	// blocks. The rule then needs no leader, and its limit is "6/1h" by default.
-	LocalRepair bool `json:"local_repair,omitempty"`
-}
-
-// Action is one thing that a reflex does. Op is one of restart, stop, signal,
-// throttle, run, cordon, drain_self, evict, emit, webhook and claim.
-type Action struct {
-	Op     string            `json:"op"`
-	Target string            `json:"target,omitempty"`
-	Args   map[string]string `json:"args,omitempty"`
-	// WithPrevious puts the action into the same step as the one before it, as a nested list does in HCL.
-	WithPrevious bool `json:"with_previous,omitempty"`
-}

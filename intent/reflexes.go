@@ -1,164 +1,30 @@
 package intent
 
-import (
-	"fmt"
-	"regexp"
-	"slices"
-	"strings"
-	"time"
-
-	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
-)
-
-// maxOutputPattern limits the length of Reflex.Output, because hosts match it against each line that a copy prints.
-const maxOutputPattern = 256
-
-// actionTargets says for each action whether it takes a target: an app, an event, a URL,
-// a program or an address.
-var actionTargets = map[string]actionTargetRule{
-	"restart": targetOptional, "stop": targetOptional, "signal": targetOptional, "throttle": targetOptional,
-	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone,
-	"run": targetRequired, "emit": targetRequired, "webhook": targetRequired, "claim": targetRequired,
+// Reflex is an automation rule that each host evaluates locally: when a condition holds, the host runs actions.
+type Reflex struct {
+	Name     string   `json:"name" hcl:",label"`
+	When     string   `json:"when" hcl:",expr"`            // the condition; required
+	Clear    string   `json:"clear,omitempty" hcl:",expr"` // the condition that ends the incident; default: the rule's condition becomes false
+	For      Duration `json:"for,omitempty"`               // how long the condition must hold before the rule fires
+	ClearFor Duration `json:"clear_for,omitempty"`         // how long the clearing condition must hold before the incident ends
+	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
+	Act      []Action `json:"act"`                         // the actions, as steps that are tried in order; required
+	Cooldown Duration `json:"cooldown,omitempty"`          // minimum time between two actions on one target; default 1m, or none for a rule that fires on a single event
+	Limit    string   `json:"limit,omitempty"`             // Limit is the rate limit of the rule's actions on one host. Default "5/10m". The default is higher for rules that only report, or that restart exited copies.
+	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
+	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
+	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
+	// LocalRepair is an administrator's consent to the commands, senses and units of this rule, on the hosts that take host
+	// blocks. The rule then needs no leader, and its limit is "6/1h" by default.
+	LocalRepair bool `json:"local_repair,omitempty"`
 }
 
-type actionTargetRule int
-
-const (
-	targetOptional actionTargetRule = iota // without a target, the action applies to the app that the reflex is bound to
-	targetRequired
-	targetNone
-)
-
-// ActionOps returns the names of all actions, sorted.
-func ActionOps() []string { return sortedKeys(actionTargets) }
-
-func checkReflexes(f field, list []Reflex) {
-	if len(list) > maxReflexes {
-		f.fail("%d reflexes; at most %d are allowed", len(list), maxReflexes)
-		return
-	}
-	seen := make(map[string]bool)
-	for i, r := range list {
-		r.check(f.item(i))
-		if seen[r.Name] && r.Name != "" {
-			f.item(i).at("name").fail("%s is declared twice", syntax.Quote(r.Name))
-		}
-		seen[r.Name] = true
-	}
-}
-
-func (r Reflex) check(f field) {
-	f.at("name").failIf(syntax.CheckName(r.Name))
-	f.at("when").checkExpression(r.When)
-	if r.Clear != "" {
-		f.at("clear").checkExpression(r.Clear)
-	}
-
-	f.at("for").checkDuration(r.For)
-	f.at("clear_for").checkDuration(r.ClearFor)
-	f.at("max_age").checkDuration(r.MaxAge)
-	f.at("cooldown").checkDuration(r.Cooldown)
-	f.at("scope").checkText(r.Scope, syntax.MaxText)
-	f.at("output").checkText(r.Output, maxOutputPattern)
-	if len(r.Output) <= maxOutputPattern {
-		_, err := regexp.Compile(r.Output)
-		f.at("output").failIf(err)
-	}
-
-	if r.Mode != "" {
-		f.at("mode").checkOneOf(r.Mode, ModeEnforce, ModeObserve)
-	}
-	if r.Limit != "" {
-		f.at("limit").failIf(checkRateLimit(r.Limit))
-	}
-
-	act := f.at("act")
-	switch n := len(r.Act); {
-	case n == 0:
-		act.fail("at least one action is required, as in [restart(\"web\")]")
-	case n > maxActions:
-		act.fail("%d actions; at most %d are allowed", n, maxActions)
-	case r.Act[0].WithPrevious:
-		act.item(0).at("with_previous").fail("the first action has none before it")
-	default:
-		for i, a := range r.Act {
-			a.check(act.item(i))
-		}
-	}
-}
-
-func (a Action) check(f field) {
-	targets, known := actionTargets[a.Op]
-	if !known {
-		f.at("op").fail("%s is not an action: %s", syntax.Quote(a.Op), syntax.AllowedValuesHint(a.Op, ActionOps()))
-		return
-	}
-
-	switch {
-	case targets == targetRequired && a.Target == "":
-		f.at("target").fail("%s needs something to act on", a.Op)
-	case targets == targetNone && a.Target != "":
-		f.at("target").fail("%s acts on this host and takes no target", a.Op)
-	}
-	f.at("target").checkText(a.Target, syntax.MaxText)
-
-	args := f.at("args")
-	if len(a.Args) > maxActions {
-		args.fail("%d arguments; at most %d are allowed", len(a.Args), maxActions)
-		return
-	}
-	for _, k := range sortedKeys(a.Args) {
-		args.checkText(k, syntax.MaxName)
-		switch a.Op {
-		case "webhook":
-			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), syntax.MaxText) // a webhook's message may contain newlines and placeholders
-		case "run":
-			args.checkCommandWord(a.Args[k])
-		default:
-			args.checkText(a.Args[k], syntax.MaxText)
-		}
-	}
-
-	switch a.Op {
-	case "signal":
-		args.checkOneOf(a.Args["signal"], syntax.Signals()...)
-	case "webhook":
-		_, err := a.webhookURL()
-		f.at("target").failIf(err)
-		_, err = a.Body(nil)
-		args.failIf(err)
-	case "run":
-		_, err := a.Hook()
-		f.failIf(err)
-	case "throttle":
-		_, err := a.Throttle()
-		args.failIf(err)
-	case "cordon":
-		args.failIf(a.checkArgNames())
-	case "claim":
-		args.failIf(a.checkArgNames())
-		if a.Target != "" {
-			_, err := a.Address()
-			f.at("target").failIf(err)
-		}
-	}
-}
-
-// Unit returns the systemd unit that an action names, as in restart("unit:nginx.service").
-func (a Action) Unit() (unit string, ok bool) {
-	if unit, ok = strings.CutPrefix(a.Target, "unit:"); ok && slices.Contains([]string{"restart", "stop", "signal", "throttle"}, a.Op) {
-		return unit, true
-	}
-	return "", false
-}
-
-// checkRateLimit validates a limit such as "3/10m".
-func checkRateLimit(s string) error {
-	m := limitForm().FindStringSubmatch(s)
-	if m != nil {
-		if d, err := time.ParseDuration(m[1]); err == nil && d > 0 && Duration(d) <= MaxSpan {
-			return nil
-		}
-	}
-	return fmt.Errorf("%s is not a limit such as 3/10m, three in ten minutes", syntax.Quote(s))
+// Action is one thing that a reflex does. Op is one of restart, stop, signal,
+// throttle, run, cordon, drain_self, evict, emit, webhook and claim.
+type Action struct {
+	Op     string            `json:"op"`
+	Target string            `json:"target,omitempty"`
+	Args   map[string]string `json:"args,omitempty"`
+	// WithPrevious puts the action into the same step as the one before it, as a nested list does in HCL.
+	WithPrevious bool `json:"with_previous,omitempty"`
 }
