@@ -56,12 +56,21 @@ type Agent struct {
 	departure departure // how the host has left its last mesh; zero if New has found an identity
 	meshName  string    // the mesh of the host's identity; empty without one
 
-	configuredName string                     // the host name in the configuration, before any renaming
-	claim          membershipClaim            // lets only one init or join succeed
-	admit          chan admittedIdentity      // receives the one identity from init or join
-	member         atomic.Pointer[meshMember] // this host's membership in its mesh; nil without a mesh
-	ready          chan struct{}              // closed when Run serves the socket
-	memberDecided  chan struct{}              // closed once member is set, or once it is certain that it will not be
+	configuredName string                // the host name in the configuration, before any renaming
+	claim          membershipClaim       // lets only one init or join succeed
+	admit          chan admittedIdentity // receives the one identity from init or join
+	member         atomic.Value          // see memberOf
+	ready          chan struct{}         // closed when Run serves the socket
+	memberDecided  chan struct{}         // closed once member is set, or once it is certain that it will not be
+}
+
+// memberOf returns the host's membership in its mesh, or nil without a mesh.
+//
+// No field or method of Agent names the type meshMember. Each package that uses an Agent would otherwise compile the
+// generic types of NATS, gossip and the state again.
+func memberOf(a *Agent) *meshMember {
+	m, _ := a.member.Load().(*meshMember)
+	return m
 }
 
 // admittedIdentity is the identity with which a host becomes a member.
@@ -186,7 +195,7 @@ func (a *Agent) runMember(ctx context.Context) error {
 	}
 
 	a.member.Store(m)
-	defer a.member.Store(nil)
+	defer a.member.Store((*meshMember)(nil))
 	decided()
 	return m.run(ctx)
 }

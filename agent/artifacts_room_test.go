@@ -47,11 +47,11 @@ func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 	proved := func(version string) {
 		t.Helper()
 		waittest.Until(t, "version "+version+" is proved", func() bool {
-			m := h.agent.member.Load()
+			m := memberOf(h.agent)
 			app, _ := m.raft.Node().State().App("web")
 			return app.Stable == version && app.Rollout.Outcome != ""
 		})
-		h.agent.member.Load().packages.updateWantedPackages()
+		memberOf(h.agent).packages.updateWantedPackages()
 	}
 	release := func() {
 		t.Helper()

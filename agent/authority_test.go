@@ -34,11 +34,11 @@ type credential struct {
 
 // authority returns the authority of h's mesh, which its first host knows.
 func (h *host) authority() trust.Authority {
-	tr := h.agent.member.Load().raft.Node().State().Trust()
+	tr := memberOf(h.agent).raft.Node().State().Trust()
 	return trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}
 }
 
-func (h *host) addr() string { return h.agent.member.Load().self.Addr() }
+func (h *host) addr() string { return memberOf(h.agent).self.Addr() }
 
 // signed makes a new identity under an authority.
 func signed(t *testing.T, a trust.Authority, meshID, role, name string) *trust.Identity {
@@ -278,14 +278,14 @@ var endpoints = []struct {
 func TestEveryEndpointWithEveryCredential(t *testing.T) {
 	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
-	authority, meshID := h1.authority(), h1.agent.member.Load().self.Identity.Peer().MeshID
+	authority, meshID := h1.authority(), memberOf(h1.agent).self.Identity.Peer().MeshID
 	otherID := mesh.NewID()
 	other, err := trust.NewAuthority(otherID, "test")
 	if err != nil {
 		t.Fatal(err)
 	}
 	base := "https://" + h1.addr()
-	own := callAs(t, h2.agent.member.Load().self.Identity)
+	own := callAs(t, memberOf(h2.agent).self.Identity)
 	creds := []credential{
 		{name: "none", base: base, client: &http.Client{Transport: &http.Transport{
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{trust.ALPNH2}}, ForceAttemptHTTP2: true,
@@ -365,7 +365,7 @@ func TestReportWithUnknownFieldsIsAccepted(t *testing.T) {
 		peerapi.Report
 		Later string `json:"of_a_later_release"`
 	}{peerapi.Report{Host: "h1"}, "news"}
-	own := credential{name: "host", base: "https://" + h.addr(), client: callAs(t, h.agent.member.Load().self.Identity)}
+	own := credential{name: "host", base: "https://" + h.addr(), client: callAs(t, memberOf(h.agent).self.Identity)}
 	waittest.For(t, "report taken", func() error {
 		if status, code := own.call(t, http.MethodPost, "/v1/report", body); status != http.StatusOK {
 			return fmt.Errorf("status %d, code %q", status, code)
@@ -405,7 +405,7 @@ func TestJoinTokenCannotImpersonateAnotherHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	req := trust.JoinRequest{Host: "h1", HostID: h1.agent.member.Load().self.ID(), CSR: csr}
+	req := trust.JoinRequest{Host: "h1", HostID: memberOf(h1.agent).self.ID(), CSR: csr}
 	if _, err := trust.Join(t.Context(), h1.addr(), token, req); err == nil || !strings.Contains(err.Error(), "not that of its key") {
 		t.Errorf("a token and a host's id are enough to become that host: %v", err)
 	}
@@ -416,7 +416,7 @@ func TestJoinTokenCannotImpersonateAnotherHost(t *testing.T) {
 func TestStaleLeaderCannotStopARaftServer(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
-	slot := h.agent.member.Load().raft
+	slot := memberOf(h.agent).raft
 	term := slot.Node().Term()
 	if err := slot.StopAndWipe(t.Context(), term-1); err == nil || slot.Node() == nil {
 		t.Errorf("ended: %v", err)
@@ -427,11 +427,11 @@ func TestRemovedHostIsTurnedAwayAndCanLeave(t *testing.T) {
 	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
 	// Keep h2 from accepting its final assignments: it would leave by itself and end its agent.
-	held := h2.agent.member.Load().assignments
+	held := memberOf(h2.agent).assignments
 	held.mu.Lock()
 	defer held.mu.Unlock()
-	s := h1.agent.member.Load()
-	res, err := s.raft.Node().Apply(t.Context(), state.Command{RemoveHost: &state.RemoveHost{Name: "h2", ID: h2.agent.member.Load().self.ID()}})
+	s := memberOf(h1.agent)
+	res, err := s.raft.Node().Apply(t.Context(), state.Command{RemoveHost: &state.RemoveHost{Name: "h2", ID: memberOf(h2.agent).self.ID()}})
 	if err != nil || res.Err != nil {
 		t.Fatal(err, res.Err)
 	}
@@ -439,7 +439,7 @@ func TestRemovedHostIsTurnedAwayAndCanLeave(t *testing.T) {
 	if api.CodeOf(err) != api.CodeRemoved {
 		t.Errorf("a removed host reads: %v", err)
 	}
-	if conn, err := h2.agent.member.Load().connections.Dial(t.Context(), h1.addr(), trust.ALPNRaft); err == nil {
+	if conn, err := memberOf(h2.agent).connections.Dial(t.Context(), h1.addr(), trust.ALPNRaft); err == nil {
 		conn.SetDeadline(time.Now().Add(5 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 			t.Errorf("a removed host's raft connection stays open: %v", err)

@@ -52,7 +52,7 @@ func TestEmptyStateFilesAreToleratedAfterReboot(t *testing.T) {
 		content      string
 		booted, warn bool
 	}{{"", true, false}, {"\x00\x00\x00", true, false}, {`{"boot`, true, true}, {"", false, true}} {
-		st := h.agent.member.Load().store
+		st := memberOf(h.agent).store
 		h.stop(t)
 		if c.booted {
 			if err := st.save(fileBoot, lastBootRecord{Boot: "an earlier boot"}); err != nil {

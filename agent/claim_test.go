@@ -84,11 +84,11 @@ func TestInterruptedLeaveOrInitLeavesNoState(t *testing.T) {
 	}
 	for range 2 { // and after the next start
 		waittest.For(t, "the second host follows the log of its new mesh", func() error {
-			n := h.agent.member.Load().raft.Node()
+			n := memberOf(h.agent).raft.Node()
 			if n == nil {
 				return errors.New("it runs no raft server")
 			}
-			if id := n.State().MeshID(); id != seed.agent.member.Load().self.Identity.Peer().MeshID {
+			if id := n.State().MeshID(); id != memberOf(seed.agent).self.Identity.Peer().MeshID {
 				return fmt.Errorf("its raft server is of mesh %q", id)
 			}
 			return nil
@@ -100,7 +100,7 @@ func TestInterruptedLeaveOrInitLeavesNoState(t *testing.T) {
 		h.stop(t)
 		h.run(t)
 		waittest.For(t, "is a member", func() error {
-			if h.agent.member.Load() == nil {
+			if memberOf(h.agent) == nil {
 				return errors.New("no")
 			}
 			return nil
@@ -147,7 +147,7 @@ func TestInitSucceedsWhileTheAgentIsStarting(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()
-	if _, err := a.awaitMember(ctx, made); err != nil {
+	if _, err := awaitMember(ctx, a, made); err != nil {
 		t.Errorf("become a member: %v", err)
 	}
 	cancel()

@@ -58,12 +58,12 @@ func TestDataIsRemovedWithItsApp(t *testing.T) {
 	})
 	h.init(t)
 	waittest.For(t, "a member", func() error {
-		if h.agent.member.Load() == nil {
+		if memberOf(h.agent) == nil {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	m := h.agent.member.Load()
+	m := memberOf(h.agent)
 	there := func(when string, want bool) {
 		t.Helper()
 		if _, err := os.Stat(file); (err == nil) != want {
@@ -114,7 +114,7 @@ func TestDataIsRemovedWithItsApp(t *testing.T) {
 		if err := h.Get(t.Context(), "/v1/status", url.Values{"app": {"db"}}, nil); api.CodeOf(err) != api.CodeNotFound {
 			return errors.New("still there")
 		}
-		m = h.agent.member.Load()
+		m = memberOf(h.agent)
 		m.housekeeper().purgeDeletedApps(t.Context())
 		if _, err := os.Stat(filepath.Join(h.cfg.DataDir, "apps", "db")); !os.IsNotExist(err) {
 			return errors.New("its directory is")

@@ -132,7 +132,7 @@ func (d *dataParts) addToReport(m *meshMember, rep *peerapi.Report, running []co
 	rep.KindedNotes = append(rep.KindedNotes, scratchFileNotes(rep.Disk, rep.Stored)...)
 	rep.Files = d.files.Report() // after the copies, so that the files of a stopped copy are listed
 
-	rep.Checkpoints, rep.Mirrors, rep.Backups = d.Checkpoints(), d.Mirrors.Reports(), d.Mirrors.Backups()
+	rep.Checkpoints, rep.Mirrors, rep.Backups = d.Checkpoints(), d.Mirrors.Reports(), d.Mirrors.Backups.Reports()
 	inv := d.Inventory()
 	rep.Lineages, rep.Kept, rep.Free, rep.Inodes = inv.Lineages, inv.Kept, inv.Free, inv.Inodes
 	if rep.SliceIndex != 0 { // the agent has adopted the running copies

@@ -79,7 +79,7 @@ func TestDebugArchiveContainsNoSecrets(t *testing.T) {
 		return err
 	})
 	files := debuginfotest.Unpack(t, archive.Bytes())
-	keys := h.agent.member.Load().raft.Node().State().Trust()
+	keys := memberOf(h.agent).raft.Node().State().Trust()
 	hidden := []string{canary, token[len(token)-16:], "PRIVATE KEY"}
 	for _, key := range [][]byte{keys.CAKey, keys.GossipKey, []byte(canary + "-secret")} {
 		hidden = append(hidden, string(key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key))

@@ -65,7 +65,7 @@ func TestEmittingAnEventNeedsNoLeader(t *testing.T) {
 	awaitRules(t, h, 1)
 	hosts[1].stop(t)
 	hosts[0].stop(t)
-	node := h.agent.member.Load().raft.Node()
+	node := memberOf(h.agent).raft.Node()
 	waittest.Until(t, "no leader", func() bool { return node.Status().LeaderAddr == "" })
 
 	// The sense may still be reconnecting from the NATS server of a stopped host, and misses events meanwhile.

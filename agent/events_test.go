@@ -36,7 +36,7 @@ func (h *host) follow(t *testing.T, q url.Values) <-chan int64 {
 }
 
 func (h *host) mark(n int64) {
-	h.agent.member.Load().events.emit(eventlog.New(eventlog.HostSubject("h2"), events.HostDrained{TookMS: n}))
+	memberOf(h.agent).events.emit(eventlog.New(eventlog.HostSubject("h2"), events.HostDrained{TookMS: n}))
 }
 
 func TestEventFollowerMissesNothingAcrossAReconnect(t *testing.T) {
@@ -70,7 +70,7 @@ func TestEventFollowerMissesNothingAcrossAReconnect(t *testing.T) {
 		hosts[1].stop(t)
 		hosts[1].run(t)
 		waittest.For(t, "up", func() error {
-			if hosts[1].agent.member.Load() == nil {
+			if memberOf(hosts[1].agent) == nil {
 				return errors.New("not yet")
 			}
 			return nil
@@ -139,7 +139,7 @@ func TestJustRestartedAgentServesEventsAndReplaysNoneToFollowers(t *testing.T) {
 	seen := map[int64]bool{}
 	waittest.For(t, "news of both", func() error {
 		for i, h := range hosts {
-			if h.agent.member.Load() != nil {
+			if memberOf(h.agent) != nil {
 				h.mark(11 + int64(i))
 			}
 		}

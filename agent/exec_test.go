@@ -194,13 +194,13 @@ func TestExecIsDeniedToHosts(t *testing.T) {
 	hosts := startMesh(t, 2)
 	hosts[0].apply(t, sleeper("web", 1))
 	hosts[0].awaitReady(t, "web", 1)
-	s := hosts[0].agent.member.Load()
+	s := memberOf(hosts[0].agent)
 	for _, tc := range []struct {
 		caller string
 		code   int
 	}{{"", http.StatusForbidden}, {trust.RoleAgent + "/h1", http.StatusForbidden}} {
 		for _, path := range []string{"/v1/exec/web", "/v1/local/exec/web/0"} {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+hosts[1].agent.member.Load().self.Addr()+path, strings.NewReader(""))
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+memberOf(hosts[1].agent).self.Addr()+path, strings.NewReader(""))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -128,7 +128,7 @@ func (d *fullDisk) post(t *testing.T, h *host, path string) {
 }
 
 func (d *fullDisk) running(app string) (n int) {
-	for _, c := range d.host.agent.member.Load().copies.Reports() {
+	for _, c := range memberOf(d.host.agent).copies.Reports() {
 		if c.ID.App == app && c.Pid != 0 {
 			n++
 		}
@@ -217,7 +217,7 @@ func (d *fullDisk) compare(t *testing.T, app string) {
 	var full, well []int64
 	var told []string
 	blocked := false
-	err := d.host.agent.member.Load().events.recorder.Read(0, func(e events.Event) bool {
+	err := memberOf(d.host.agent).events.recorder.Read(0, func(e events.Event) bool {
 		p, err := e.Payload()
 		if err != nil {
 			t.Error(err)

@@ -35,7 +35,7 @@ func TestOnlyVoterKeepsWorkingOnAFullDisk(t *testing.T) {
 
 	h.run(t)
 	runs := func() (int, error) {
-		s := h.agent.member.Load()
+		s := memberOf(h.agent)
 		if s == nil {
 			return 0, errors.New("it is no member yet")
 		}

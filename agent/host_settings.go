@@ -137,7 +137,7 @@ func (a *Agent) openHTTP() (err error) {
 	if p := c.Ports; isDeclared && slices.Contains([]int{p.Gossip, p.Mesh, p.NATS, p.NATSCluster}, port) {
 		err = fmt.Errorf("open http port: the agent needs port %d itself; set http to another", port)
 	} else {
-		a.metricsServer, err = openMetricsServer(c, &a.member)
+		a.metricsServer, err = openMetricsServer(c, a)
 	}
 	if err != nil && isDeclared {
 		c.HTTP, c.hostBlocks.applyError, err = "", err.Error(), nil

@@ -14,7 +14,7 @@ func TestLeavingHostWaitsUntilItsCopiesHaveExited(t *testing.T) {
 	slow.Run.Command = []string{"sh", "-c", "trap 'sleep 0.5; exit' TERM; while :; do sleep 0.1; done"}
 	h.apply(t, slow)
 	pid := h.awaitReady(t, "slow", 1).Copies[0].Pid
-	if err := h.agent.member.Load().host.decommission.EndCopies(t.Context()); err != nil {
+	if err := memberOf(h.agent).host.decommission.EndCopies(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := syscall.Kill(pid, 0); err == nil {

@@ -29,13 +29,13 @@ func TestSingleVoterSurvivesLossOfItsRaftLog(t *testing.T) {
 
 	h.run(t)
 	runs := func() error {
-		if m := h.agent.member.Load(); m == nil || !slices.ContainsFunc(m.copies.Reports(), func(r copies.CopyReport) bool { return r.Pid == pid }) {
+		if m := memberOf(h.agent); m == nil || !slices.ContainsFunc(m.copies.Reports(), func(r copies.CopyReport) bool { return r.Pid == pid }) {
 			return os.ErrProcessDone
 		}
 		return nil
 	}
 	waittest.For(t, "the copy is adopted", runs)
-	if node := h.agent.member.Load().raft.Node(); len(node.Status().Peers) > 0 || node.State().Revision() != 0 {
+	if node := memberOf(h.agent).raft.Node(); len(node.Status().Peers) > 0 || node.State().Revision() != 0 {
 		t.Errorf("a server without its log is in a quorum: %+v", node.Status())
 	}
 

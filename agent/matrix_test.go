@@ -73,7 +73,7 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 	h1 := hosts[0]
 	revoked := h1.login(t, operatorToken("eve", topology.CanWrite))
 	ended := revokeDuringStreams(t, hosts, revoked)
-	worker := h1.addWorker(t, "w1", 3).agent.member.Load().self.Identity
+	worker := memberOf(h1.addWorker(t, "w1", 3).agent).self.Identity
 	otherID := mesh.NewID()
 	other, err := trust.NewAuthority(otherID, "test")
 	if err != nil {
@@ -89,9 +89,9 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 	columns := []column{
 		{name: "no certificate"},
 		{name: "other mesh", id: signed(t, other, otherID, trust.RoleAgent, "h2")},
-		{name: "host", id: hosts[1].agent.member.Load().self.Identity},
-		{name: "other host", id: hosts[2].agent.member.Load().self.Identity},
-		{name: "voter", id: h1.agent.member.Load().self.Identity, voter: h1},
+		{name: "host", id: memberOf(hosts[1].agent).self.Identity},
+		{name: "other host", id: memberOf(hosts[2].agent).self.Identity},
+		{name: "voter", id: memberOf(h1.agent).self.Identity, voter: h1},
 		{name: "worker", id: worker, about: "w1"},
 		{name: "other worker", id: worker},
 		holder("read", topology.CanRead),
@@ -159,7 +159,7 @@ func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]
 	for _, c := range columns {
 		leader, nonVoter = append(leader, c.at(t, h1)), append(nonVoter, c.at(t, hosts[2]))
 	}
-	all := h1.agent.member.Load().api.Routes()
+	all := memberOf(h1.agent).api.Routes()
 	join := aJoin(t, h1)
 	outcomes := measure(len(all), len(columns), func(row, i int) bool {
 		route, c := all[row].Pattern, columns[i]
@@ -310,7 +310,7 @@ func openStream(ctx context.Context, t *testing.T, c credential, method, path st
 // portTable has a row for each protocol that certificates guard. A protocol serves a caller if
 // it answers the caller's first message.
 func portTable(t *testing.T, h *host, columns []column) string {
-	m := h.agent.member.Load()
+	m := memberOf(h.agent)
 	ports := m.ports
 	at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 	ping := "CONNECT {\"verbose\":false,\"cluster\":\"" + m.self.MeshID() + "\"}\r\nPING\r\n"
@@ -381,5 +381,5 @@ func (c column) greet(conn *tls.Conn, purpose string) error {
 	if c.voter == nil {
 		return trust.Send(conn, trust.Authority{}, purpose, struct{}{})
 	}
-	return trust.Send(conn, c.voter.authority(), purpose, map[string]string{"server": c.voter.agent.member.Load().raft.ServerID()})
+	return trust.Send(conn, c.voter.authority(), purpose, map[string]string{"server": memberOf(c.voter.agent).raft.ServerID()})
 }

@@ -38,7 +38,7 @@ func startMesh(t *testing.T, n int) []*host {
 		// The leader places no copy on a host before the host's first report.
 		waittest.For(t, h.cfg.Name+" has reported", func() error {
 			for _, other := range hosts {
-				l := other.agent.member.Load().leader
+				l := memberOf(other.agent).leader
 				if _, ok := l.Reports().Of(h.cfg.Name, time.Now()).LastKnown(); ok && l.Leading() {
 					return nil
 				}
@@ -48,7 +48,7 @@ func startMesh(t *testing.T, n int) []*host {
 	}
 	if n == 2 { // or it would start in the middle of the test
 		waittest.For(t, "the second host follows the log", func() error {
-			if node := hosts[1].agent.member.Load().raft.Node(); node == nil || len(node.Status().Peers) < n {
+			if node := memberOf(hosts[1].agent).raft.Node(); node == nil || len(node.Status().Peers) < n {
 				return errors.New("not yet")
 			}
 			return nil

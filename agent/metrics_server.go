@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -24,15 +23,15 @@ import (
 type metricsServer struct {
 	listener net.Listener
 	exporter *metrics.Exporter
-	member   *atomic.Pointer[meshMember]
+	agent    *Agent
 }
 
-func openMetricsServer(cfg *Config, member *atomic.Pointer[meshMember]) (*metricsServer, error) {
+func openMetricsServer(cfg *Config, a *Agent) (*metricsServer, error) {
 	l, err := metrics.Listen(cfg.HTTP)
 	if err != nil {
 		return nil, err
 	}
-	o := &metricsServer{listener: l, member: member}
+	o := &metricsServer{listener: l, agent: a}
 	o.exporter = metrics.New(o, cfg.Version, cfg.Logger)
 	return o, nil
 }
@@ -59,11 +58,11 @@ func (ms *metricsServer) countReflexEvents(record func(eventlog.Draft) events.Ev
 }
 
 // InMesh implements metrics.HostStateSource.
-func (ms *metricsServer) InMesh() bool { return ms.member.Load() != nil }
+func (ms *metricsServer) InMesh() bool { return memberOf(ms.agent) != nil }
 
 // Targets implements metrics.HostStateSource.
 func (ms *metricsServer) Targets() []api.TargetGroup {
-	if m := ms.member.Load(); m != nil && len(m.pool.Members()) > 0 { // the member list is empty until gossip has started
+	if m := memberOf(ms.agent); m != nil && len(m.pool.Members()) > 0 { // the member list is empty until gossip has started
 		return m.prometheusTargets()
 	}
 	return nil
@@ -71,7 +70,7 @@ func (ms *metricsServer) Targets() []api.TargetGroup {
 
 // Snapshot implements metrics.HostStateSource. It asks no other host.
 func (ms *metricsServer) Snapshot() *metrics.Snapshot {
-	m := ms.member.Load()
+	m := memberOf(ms.agent)
 	if m == nil {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 // programs'.
 func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	hosts := startStar(t, 2) // only the first host votes and runs a NATS server
-	own, links := hosts[1].agent.member.Load(), hosts[1].agent.member.Load().connections
+	own, links := memberOf(hosts[1].agent), memberOf(hosts[1].agent).connections
 	var conn net.Conn
 	var from *bufio.Reader
 	ask := func(text string) (answer string, err error) {
@@ -40,7 +40,7 @@ func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	if got, err := ask("CONNECT {\"verbose\":false}\r\nPING\r\n"); got != "PONG\r\n" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	nc, err := nats.Connect(hosts[0].agent.member.Load().events.nats.URLs()[0], nats.Secure(own.self.Identity.ClientTLS()), nats.NoReconnect())
+	nc, err := nats.Connect(memberOf(hosts[0].agent).events.nats.URLs()[0], nats.Secure(own.self.Identity.ClientTLS()), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 // connect from that server's address.
 func TestGossipCannotGrantVoterRightsInNATS(t *testing.T) {
 	hosts := startStar(t, 2)
-	h1, h2 := hosts[0].agent.member.Load(), hosts[1].agent.member.Load()
+	h1, h2 := memberOf(hosts[0].agent), memberOf(hosts[1].agent)
 	h2.tags.Set(mesh.TagRaftID, h1.raft.ServerID())
 	waittest.For(t, "h2's claim is heard", func() error {
 		if mesh.ByName(h1.pool.Members())["h2"].Tags[mesh.TagRaftID] != h1.raft.ServerID() {

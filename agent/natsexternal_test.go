@@ -198,6 +198,6 @@ func TestEventsRejectedByNATSAreReported(t *testing.T) {
 	if err := ns.ReloadOptions(options(natsd.RANDOM_PORT, "ganglion.>")); err != nil {
 		t.Fatal(err)
 	}
-	h.agent.member.Load().events.publisher.Reconnect() // in place of half a minute
+	memberOf(h.agent).events.publisher.Reconnect() // in place of half a minute
 	waittest.Until(t, "the note ends", noted(false))
 }

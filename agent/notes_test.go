@@ -29,7 +29,7 @@ func TestHostWarningsAreSetAndCleared(t *testing.T) {
 			})
 		}
 	}
-	notes := h.agent.member.Load().warnings
+	notes := memberOf(h.agent).warnings
 	notes.Set(troubles.HostDisk, "disk", "the disk is full")
 	notes.Set(troubles.HostClock, "clock", "the clock stands still")
 	shows("the clock stands still; the disk is full")

@@ -90,8 +90,8 @@ func startStar(t *testing.T, n int) []*host {
 	}
 	for _, h := range hosts {
 		waittest.For(t, h.cfg.Name+" knows all, and has reported", func() error {
-			_, reported := hosts[0].agent.member.Load().leader.Reports().Of(h.cfg.Name, time.Now()).LastKnown()
-			if !reported || len(h.agent.member.Load().pool.Members()) < n {
+			_, reported := memberOf(hosts[0].agent).leader.Reports().Of(h.cfg.Name, time.Now()).LastKnown()
+			if !reported || len(memberOf(h.agent).pool.Members()) < n {
 				return errors.New("not yet")
 			}
 			return nil
@@ -335,7 +335,7 @@ func TestOperatorCanListHostsAfterQuorumLoss(t *testing.T) {
 	h := hosts[2]
 	awaitVoters(t, hosts[0], 3)
 	ann := h.login(t, operatorToken("ann", topology.CanRead))
-	node := h.agent.member.Load().raft.Node()
+	node := memberOf(h.agent).raft.Node()
 	waittest.For(t, "the token at the last voter", func() error {
 		if _, ok := node.State().Token(ann.token.ID); !ok {
 			return errors.New("not yet")

@@ -16,7 +16,7 @@ import (
 func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
-	m := h.agent.member.Load()
+	m := memberOf(h.agent)
 	ask := func(key string, a peerapi.ActRequest) (peerapi.Permit, error) {
 		a.Host, a.Rule, a.Why = "h1", "r", "test"
 		return m.leader.Permit(t.Context(), peerapi.PermitRequest{Action: a, Boot: "boot", Key: key})
@@ -43,7 +43,7 @@ func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 func TestRetriedPermitRequestChargesTheActionBudgetOnlyOnce(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
-	m := h.agent.member.Load()
+	m := memberOf(h.agent)
 	ask := func(key, op, app string) (permit peerapi.Permit, err error) {
 		req := peerapi.PermitRequest{Action: peerapi.ActRequest{Host: "h1", Op: op, App: app, Rule: "r", Why: "test"}, Boot: "boot", Key: key, Alive: 1}
 		err = m.connections.Client(h.addr()).Post(t.Context(), "/v1/permit", nil, req, &permit)

@@ -30,7 +30,7 @@ func TestPortsServeTheExpectedCertificates(t *testing.T) {
 
 // h1 is the only Raft server. h2 is an enrolled host.
 func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
-	h1, h2 := hosts[0].agent.member.Load(), hosts[1].agent.member.Load()
+	h1, h2 := memberOf(hosts[0].agent), memberOf(hosts[1].agent)
 	if got := consensus.HostOf(h1.raft.ServerID()); got != h1.self.ID() {
 		t.Fatalf("server %s belongs to host %q, want %s", h1.raft.ServerID(), got, h1.self.ID())
 	}
@@ -90,7 +90,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 
 // The ports of NATS are configured once, at the start of the server.
 func portsShowRenewal(t *testing.T, hosts []*host) {
-	h1, caller := hosts[0].agent.member.Load(), hosts[1].agent.member.Load().self.Identity
+	h1, caller := memberOf(hosts[0].agent), memberOf(hosts[1].agent).self.Identity
 	var shown *x509.Certificate
 	client := caller.ClientTLS()
 	verify := client.VerifyConnection

@@ -27,7 +27,7 @@ func TestReportsAndLogsWithoutTheLeader(t *testing.T) {
 	plain := hosts[i]
 	voter := named(m.Voters[slices.IndexFunc(m.Voters, func(n string) bool { return n != m.Leader })])
 
-	own := credential{name: "plain", client: callAs(t, plain.agent.member.Load().self.Identity), base: "https://" + voter.addr()}
+	own := credential{name: "plain", client: callAs(t, memberOf(plain.agent).self.Identity), base: "https://" + voter.addr()}
 	report := func(seq uint64) peerapi.Report {
 		return peerapi.Report{Host: plain.cfg.Name, HostID: "forged", Boot: "test", Seq: seq, Voter: "auto"}
 	}
@@ -37,10 +37,10 @@ func TestReportsAndLogsWithoutTheLeader(t *testing.T) {
 		}
 		return nil
 	})
-	s := leader.agent.member.Load()
+	s := memberOf(leader.agent)
 	waittest.For(t, "at the leader", func() error {
 		own.call(t, "POST", "/v1/report", report(2)) // its agent goes on reporting too
-		if r, _ := s.leader.Reports().Of(plain.cfg.Name, time.Now()).LastKnown(); r.Boot != "test" || r.HostID != plain.agent.member.Load().self.ID() {
+		if r, _ := s.leader.Reports().Of(plain.cfg.Name, time.Now()).LastKnown(); r.Boot != "test" || r.HostID != memberOf(plain.agent).self.ID() {
 			return fmt.Errorf("the leader has %+v", r)
 		}
 		return nil

@@ -72,7 +72,7 @@ func TestRemovalVerifiesThatNothingIsLeft(t *testing.T) {
 	if list, _ := os.ReadDir(kept); len(list) == 0 {
 		t.Fatal("nothing is kept on the host under test")
 	}
-	old := hosts[2].agent.member.Load().self.Identity
+	old := memberOf(hosts[2].agent).self.Identity
 
 	got, err := hosts[1].remove(t, "h3", false)
 	if err != nil || strings.Join(got.Proved, " ") != "copies files peer identity" || len(got.Unproved) > 0 {

@@ -38,7 +38,7 @@ func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
 			a.cfg.Logger.Debug("save the deadlines of kept data", "error", err)
 		}
 
-		m := a.member.Load()
+		m := memberOf(a)
 		freedSpace, onFullDisk := volumes.Expiry{
 			Store: a.driver.removed, Logger: a.cfg.Logger,
 			Needed:     func(e removed.Entry) bool { return m != nil && m.data.IsTrashEntryInUse(e) },

@@ -17,7 +17,7 @@ import (
 func TestHostServesMetricSamplesOfItsCopies(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.AllowRun = true })
 	h.init(t)
-	m := h.agent.member.Load()
+	m := memberOf(h.agent)
 	queue := sleeper("queue", 1)
 	queue.Ports = map[string]intent.Port{"http": {}}
 	h.apply(t, queue)

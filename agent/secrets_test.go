@@ -26,7 +26,7 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 		if err := h2.Post(t.Context(), "/v1/secrets/"+name, nil, api.SetSecretRequest{Generate: true}, nil); err != nil {
 			t.Fatal(err)
 		}
-		v, _ := state.SecretsOf(h1.agent.member.Load().raft.Node().State()).Value(name, 1)
+		v, _ := state.SecretsOf(memberOf(h1.agent).raft.Node().State()).Value(name, 1)
 		refs = append(refs, state.SecretRef{Name: name, Version: 1, ID: v.ID})
 	}
 	web := sleeper("web", 0)
@@ -35,15 +35,15 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	h2.apply(t, web)
 	first := h1.awaitReady(t, "web", 2).Version
 
-	asH2 := h2.agent.member.Load().connections.Client(h1.addr())
+	asH2 := memberOf(h2.agent).connections.Client(h1.addr())
 	var values []peerapi.SecretValue
 	err := asH2.Post(t.Context(), "/v1/secret-values", nil, peerapi.SecretValuesRequest{Host: "h2", Wanted: refs}, &values)
 	if err != nil || len(values) != 1 || values[0].Name != "own" || len(values[0].Value) != 32 {
 		t.Errorf("values of h2: %v, %v", values, err)
 	}
-	st := h1.agent.member.Load().raft.Node().State()
-	proof, _ := h1.authority().SignPayload("secret keys", []byte(h2.agent.member.Load().self.ID())) // as a former voter could
-	ask := peerapi.SecretKeysRequest{IDs: state.SecretsOf(st).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
+	st := memberOf(h1.agent).raft.Node().State()
+	proof, _ := h1.authority().SignPayload("secret keys", []byte(memberOf(h2.agent).self.ID())) // as a former voter could
+	ask := peerapi.SecretKeysRequest{IDs: state.SecretsOf(st).Keys(), Server: memberOf(h1.agent).raft.ServerID(), Proof: proof}
 	if err := asH2.Post(t.Context(), "/v1/secret-keys", nil, ask, nil); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("keys for a host without a Raft server: %v", err)
 	}

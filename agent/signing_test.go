@@ -223,13 +223,13 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 	var leader int
 	waittest.Until(t, "a leader", func() bool {
 		for leader = range hosts {
-			if n := hosts[leader].agent.member.Load().raft.Node(); n != nil && n.Status().Leader {
+			if n := memberOf(hosts[leader].agent).raft.Node(); n != nil && n.Status().Leader {
 				return true
 			}
 		}
 		return false
 	})
-	if res, err := hosts[leader].agent.member.Load().raft.Node().Apply(t.Context(), put); err != nil || res.Err != nil {
+	if res, err := memberOf(hosts[leader].agent).raft.Node().Apply(t.Context(), put); err != nil || res.Err != nil {
 		t.Fatal(err, res.Err)
 	}
 	h.apply(t, packaged("web", 3, digest))

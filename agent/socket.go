@@ -41,13 +41,13 @@ func (a *Agent) localAPI() http.Handler {
 	}))
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		m := a.member.Load()
+		m := memberOf(a)
 		if m == nil && a.clone == nil && (a.storedAdmission != nil || a.startWithoutMesh() == api.StartInit && checkClockAfterBuild(time.Now(), a.cfg.Built) == nil) {
 			select { // the agent is still starting its mesh components, so wait for the full API
 			case <-a.memberDecided:
 			case <-r.Context().Done():
 			}
-			m = a.member.Load()
+			m = memberOf(a)
 		}
 		if m != nil {
 			m.api.ServeLocal(w, r)
@@ -103,7 +103,7 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := a.awaitMember(r.Context(), done)
+	m, err := awaitMember(r.Context(), a, done)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := a.awaitMember(r.Context(), done)
+	m, err := awaitMember(r.Context(), a, done)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 const joinTimeout = 30 * time.Second
 
 // awaitMember waits until the new identity has made this host a member.
-func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*meshMember, error) {
+func awaitMember(ctx context.Context, a *Agent, done <-chan error) (*meshMember, error) {
 	select {
 	case err := <-done:
 		if err != nil {
@@ -167,7 +167,7 @@ func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*meshMember
 		return nil, ctx.Err()
 	}
 	for {
-		if m := a.member.Load(); m != nil {
+		if m := memberOf(a); m != nil {
 			return m, nil
 		}
 		if !sleep.For(ctx, 5*time.Millisecond) {

@@ -32,7 +32,7 @@ func (h *host) addWorker(t *testing.T, name string, slice int) *host {
 		t.Fatal(err)
 	}
 	waittest.Until(t, name+" has reported", func() bool {
-		m := h.agent.member.Load()
+		m := memberOf(h.agent)
 		_, reported := m.leader.Reports().Of(name, time.Now()).LastKnown()
 		_, gossips := gossip.Find(m.pool.Members(), name)
 		return reported && gossips
@@ -55,7 +55,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 	h1.apply(t, web, db)
 	h1.awaitReady(t, "web", 1)
 	h1.awaitReady(t, "db", 1)
-	links := w1.agent.member.Load().connections
+	links := memberOf(w1.agent).connections
 
 	t.Run("others reach its copies", func(t *testing.T) {
 		ann := h1.login(t, operatorToken("ann", topology.CanWrite, "web"))
@@ -99,7 +99,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 
 	t.Run("it speaks for nobody else", func(t *testing.T) {
 		for _, via := range []string{"local", "operator/ann", "agent/h1", "worker/w2"} {
-			c := credential{name: "worker", base: "https://" + h1.addr(), client: callAs(t, w1.agent.member.Load().self.Identity), via: via}
+			c := credential{name: "worker", base: "https://" + h1.addr(), client: callAs(t, memberOf(w1.agent).self.Identity), via: via}
 			for path, body := range map[string]any{"/v1/tokens": api.TokenRequest{}, "/v1/hosts/w2/drain": nil, "/v1/lease": peerapi.LeaseRequest{Host: "w2"}} {
 				if _, code := c.call(t, http.MethodPost, path, body); code != api.CodeDenied {
 					t.Errorf("%s for %s: %q", path, via, code)
@@ -110,18 +110,18 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 		if err := links.Client(h1.addr()).Post(t.Context(), "/v1/permit", nil, permit, nil); api.CodeOf(err) != api.CodeInvalid {
 			t.Errorf("a permit in an operator's name: %v", err)
 		}
-		second, _ := gossip.Find(h1.agent.member.Load().pool.Members(), "w2")
+		second, _ := gossip.Find(memberOf(h1.agent).pool.Members(), "w2")
 		if err := links.ClientForMember(second).Post(t.Context(), "/v1/lease", nil, peerapi.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("through another worker: %v", err)
 		}
 	})
 
 	t.Run("it is taken for no other host", func(t *testing.T) {
-		m := h1.agent.member.Load()
+		m := memberOf(h1.agent)
 		if err := m.connections.Client(w1.addr()).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "is a worker") {
 			t.Errorf("as a voter: %v", err)
 		}
-		claimed := gossip.Member{Name: "w2", Tags: map[string]string{mesh.TagWorker: "1", mesh.TagMesh: w1.addr(), mesh.TagHostID: w1.agent.member.Load().self.ID()}}
+		claimed := gossip.Member{Name: "w2", Tags: map[string]string{mesh.TagWorker: "1", mesh.TagMesh: w1.addr(), mesh.TagHostID: memberOf(w1.agent).self.ID()}}
 		if err := m.connections.ClientForMember(claimed).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "another host answers") {
 			t.Errorf("as another worker: %v", err)
 		}
@@ -135,8 +135,8 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 	})
 
 	t.Run("it hears only what senses select", func(t *testing.T) {
-		m := h1.agent.member.Load()
-		nc, err := nats.Connect(m.events.nats.URLs()[0], nats.Secure(w1.agent.member.Load().self.Identity.ClientTLS()), nats.PermissionErrOnSubscribe(true),
+		m := memberOf(h1.agent)
+		nc, err := nats.Connect(m.events.nats.URLs()[0], nats.Secure(memberOf(w1.agent).self.Identity.ClientTLS()), nats.PermissionErrOnSubscribe(true),
 			nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +146,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 		if _, err := all.NextMsg(time.Minute); !errors.Is(err, nats.ErrPermissionViolation) {
 			t.Errorf("subscribe to all: %v", err)
 		}
-		if url := w1.agent.member.Load().events.nats.LocalURL(); url != "" {
+		if url := memberOf(w1.agent).events.nats.LocalURL(); url != "" {
 			t.Errorf("programs of the worker subscribe at %s", url)
 		}
 		h1.sense(t, "sense.count > 0", intent.Sense{Name: "execs", Events: []string{"app.web.*.exec"}})
@@ -168,7 +168,7 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 
 	t.Run("its events about other hosts are not shown", func(t *testing.T) {
 		for _, name := range []string{"h1", "w1"} {
-			w1.agent.member.Load().events.emit(eventlog.New(eventlog.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))
+			memberOf(w1.agent).events.emit(eventlog.New(eventlog.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))
 		}
 		var story string
 		waittest.Until(t, "the event about itself", func() bool {
