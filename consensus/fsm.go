@@ -65,7 +65,7 @@ func (p *publishedState) changed(rev uint64) <-chan struct{} {
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
 
-// fsm implements raft.FSM on top of the state machine in package topology. Raft calls Apply, Snapshot and Restore from one
+// fsm implements raft.FSM on top of the state machine in package state. Raft calls Apply, Snapshot and Restore from one
 // goroutine. A snapshot's Persist method may run concurrently, which is safe because the state is immutable.
 type fsm struct {
 	*publishedState

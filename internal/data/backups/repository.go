@@ -1,5 +1,6 @@
-// Package backups opens the restic repositories of backup targets. On the leader it also maintains them: it checks each
-// repository, removes old backups, and backs up the mesh's own state.
+// Package backups makes, restores and maintains the backups in the restic repositories of backup targets. On each host,
+// Copies backs up the data of copies and mirrors. On the leader, Manager checks each repository, removes old backups, and
+// backs up the mesh's own state.
 package backups
 
 import (

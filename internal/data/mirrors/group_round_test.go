@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -87,9 +88,9 @@ func newShop(t *testing.T) *shop {
 	return s
 }
 
-func (s *shop) Source(id workload.CopyID, _ state.Data, _ topology.Lineage) (from Source, err error) {
+func (s *shop) Source(id workload.CopyID, _ state.Data, _ topology.Lineage) (from backups.Source, err error) {
 	s.locked(func() {
-		if from = (Source{Dir: filepath.Join(s.dir, id.App), Lineage: s.lineage}); s.dead {
+		if from = (backups.Source{Dir: filepath.Join(s.dir, id.App), Lineage: s.lineage}); s.dead {
 			err = transfer.ErrNoSource
 		}
 	})

@@ -3,7 +3,6 @@
 package mirrors
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
@@ -36,7 +36,7 @@ type localMirror struct {
 	stopped     <-chan struct{}
 	roundLock   chan struct{} // capacity 1; a lock that is held while the mirror is updated or audited
 	wakeRounds  chan struct{} // cap 1: wakes runRounds
-	wakeBackups chan struct{} // cap 1: wakes the backupSeries
+	wakeBackups chan struct{} // cap 1: wakes the backups.Loop
 
 	mu             sync.Mutex
 	users          sync.WaitGroup // goroutines that use the mirror; none may be added after close has begun
@@ -65,10 +65,10 @@ func startLocalMirror(ctx context.Context, k *Manager, assignment state.MirrorOr
 	if _, done, err := h.acquireMirror(); err == nil {
 		done()
 	}
-	last := h.backupSeries().loadLastBackupRecord()
+	last := h.backupLoop().LastRecord()
 	h.users.Go(func() { h.runRounds(ctx) })
 	h.users.Go(func() { h.runChecksumAudits(ctx) })
-	h.users.Go(func() { h.backupSeries().run(ctx, last) })
+	h.users.Go(func() { h.backupLoop().Run(ctx, last) })
 	return h
 }
 
@@ -141,18 +141,9 @@ func (l *localMirror) updateStatus(change func(*state.MirrorObs)) {
 	l.mu.Lock()
 	backup := l.obs.Backup.Failing
 	change(&l.obs)
-	l.obs.Failing, l.obs.Backup.Failing = failingSince(l.obs.Failing, l.obs.Why), failingSince(backup, l.obs.Backup.Why)
+	l.obs.Failing, l.obs.Backup.Failing = backups.FailingSince(l.obs.Failing, l.obs.Why), backups.FailingSince(backup, l.obs.Backup.Why)
 	l.mu.Unlock()
 	l.manager.cfg.Changed()
-}
-
-// failingSince returns the next value of MirrorObs.Failing: 0 if why is empty, and otherwise the start of the failure in
-// Unix milliseconds.
-func failingSince(since int64, why string) int64 {
-	if why == "" {
-		return 0
-	}
-	return cmp.Or(since, time.Now().UnixMilli())
 }
 
 // state describes the mirror as of its last completed round, and reports whether it has had one.
@@ -196,7 +187,7 @@ func (l *localMirror) runRounds(ctx context.Context) {
 func (l *localMirror) awaitNextRound(ctx context.Context, delay time.Duration) {
 	for {
 		since := time.Now()
-		if waitForSignal(ctx, l.wakeRounds, delay); time.Since(since) < delay || l.mirrorsUpdatedTogether()[0] == l || l.isFailing() {
+		if wakeup.Wait(ctx, l.wakeRounds, delay); time.Since(since) < delay || l.mirrorsUpdatedTogether()[0] == l || l.isFailing() {
 			return
 		}
 	}
@@ -393,15 +384,4 @@ func (mgr *Manager) describeRoundFailure(assignment state.MirrorOrder, err error
 			e.Volume, assignment.Home)
 	}
 	return fmt.Sprintf("fetch it from host %s: %v", assignment.Home, err)
-}
-
-// waitForSignal waits until a signal arrives, d has passed or ctx ends.
-func waitForSignal(ctx context.Context, signal <-chan struct{}, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-signal:
-	case <-t.C:
-	}
 }

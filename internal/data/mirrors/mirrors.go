@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package mirrors maintains the mirrors (replicas of other hosts' copy data) on this host, and sends the data of local
-// copies to their mirrors. It also backs up mirrors and copies with restic. The host's assignments say what to do. DESIGN.md
+// copies to their mirrors. Package backups makes the backups of both. The host's assignments say what to do. DESIGN.md
 // describes the files on disk.
 package mirrors
 
@@ -22,6 +22,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
@@ -30,12 +31,7 @@ import (
 
 // DataManager decides which data on this host is overwritten, kept or deleted. Package internal/data/volumes implements it.
 type DataManager interface {
-	// Source locates the data of a local copy, for a round or a backup. It fails unless the data on disk is the
-	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
-	Source(id workload.CopyID, want state.Data, mirror topology.Lineage) (Source, error)
-	// Advance starts a new version in the lineage of a local copy's data, and returns it. These versions show which mirror
-	// or backup is newer.
-	Advance(id workload.CopyID, want state.Data) (topology.Lineage, error)
+	backups.CopyDataManager
 	// Overwrites reports whether the arriving data may replace a mirror.
 	Overwrites(o state.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
 	// SetMirrorAside moves the tree of a mirror to removed/.
@@ -44,14 +40,6 @@ type DataManager interface {
 	Promised(id workload.CopyID, mirror uint64) bool
 	// NoRoom describes a lack of disk space on this host to the user.
 	NoRoom(*transfer.FreeSpaceError) string
-}
-
-// Source describes the data of a local copy that is about to be mirrored or backed up.
-type Source struct {
-	Dir     string
-	Lineage topology.Lineage
-	Serial  uint64 // older form of version number for the data; leaders of earlier releases need it
-	Bytes   int64  // size of the data when it was last measured; 0 if unknown
 }
 
 // Config configures a Manager.
@@ -80,8 +68,11 @@ type Config struct {
 
 type pauseFunc = func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error)
 
-// Manager manages the mirrors and backups that a host makes. Its methods may be called from any goroutine.
+// Manager manages the mirrors that a host holds and serves. Its methods may be called from any goroutine.
 type Manager struct {
+	// Backups makes the backups of mirrors and of local copies, and restores them. Run drives it.
+	Backups *backups.Copies
+
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
@@ -91,11 +82,9 @@ type Manager struct {
 	assigned       state.HostAssignments
 	hasAssignments bool // Set was called
 	localMirrors   map[mirrorKey]*localMirror
-	localBackups   map[topology.CopyKey]*localCopyBackups
 	senders        map[string]dirSender // by senderName
 	groupSnapshots map[groupSnapshotKey]*groupSnapshot
 	quietPeriods   map[topology.CopyKey]periodWithoutWrites
-	targetLocks    map[string]chan struct{} // lets one backup run at a time, by name of the backup target
 }
 
 // mirrorKey identifies a mirror on the host that holds it.
@@ -121,7 +110,7 @@ func parseMirrorKey(s string) (key mirrorKey, ok bool) {
 const (
 	mirrorsDir       = "mirrors" // has one transfer.Mirror directory per mirror, named APP.N.ID
 	sentDir          = "senders" // has the work directory of each transfer.Sender, named APP.N.ID.HOLDER
-	backupRecordsDir = "backups" // has the backupRecord of each local copy, named APP.N.json
+	backupRecordsDir = "backups" // has the last backups.Record of each local copy, named APP.N.json
 )
 
 // sweepRetry is the wait before another attempt to remove a directory that is no longer needed.
@@ -129,11 +118,20 @@ const sweepRetry = 20 * time.Second
 
 // New returns a Manager. It does nothing before Run.
 func New(cfg Config) *Manager {
-	return &Manager{
-		cfg: cfg, wake: make(chan struct{}, 1), targetLocks: map[string]chan struct{}{},
-		localMirrors: map[mirrorKey]*localMirror{}, localBackups: map[topology.CopyKey]*localCopyBackups{},
-		senders: map[string]dirSender{}, groupSnapshots: map[groupSnapshotKey]*groupSnapshot{},
+	mgr := &Manager{
+		cfg: cfg, wake: make(chan struct{}, 1),
+		localMirrors: map[mirrorKey]*localMirror{},
+		senders:      map[string]dirSender{}, groupSnapshots: map[groupSnapshotKey]*groupSnapshot{},
 	}
+	mgr.Backups = backups.NewCopies(backups.CopiesConfig{
+		Mesh: cfg.Mesh, MeshID: cfg.MeshID, Dir: filepath.Join(cfg.Dir, backupRecordsDir), Data: cfg.Owner,
+		Ready: cfg.Ready, Selected: cfg.Selected, Dump: cfg.Dump, Repository: cfg.Repository, Changed: cfg.Changed, Logger: cfg.Logger,
+		Target: func(name string) (state.TargetOrder, bool) {
+			s, _ := mgr.currentAssignments()
+			return s.Target(name)
+		},
+	})
+	return mgr
 }
 
 func (mgr *Manager) mirrorDir(key mirrorKey) string {
@@ -156,17 +154,6 @@ func (mgr *Manager) currentAssignments() (s state.HostAssignments, received bool
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	return mgr.assigned, mgr.hasAssignments
-}
-
-// targetLock returns the lock, a channel of cap 1, that is held while a backup to a target runs. Each target has its own,
-// because one target's storage may stall.
-func (mgr *Manager) targetLock(target string) chan struct{} {
-	mgr.mu.Lock()
-	defer mgr.mu.Unlock()
-	if mgr.targetLocks[target] == nil {
-		mgr.targetLocks[target] = make(chan struct{}, 1)
-	}
-	return mgr.targetLocks[target]
 }
 
 // Run maintains the mirrors and backups that the assignments order, until ctx ends.
@@ -193,7 +180,7 @@ func (mgr *Manager) Run(ctx context.Context) error {
 // reconcile starts, updates and stops the goroutines that maintain mirrors and make backups, so that they match the
 // assignments.
 func (mgr *Manager) reconcile(ctx context.Context, s state.HostAssignments) {
-	mgr.reconcileLocalBackups(ctx, s.Backups)
+	mgr.Backups.Reconcile(ctx, s.Backups)
 
 	ended := mgr.allLocalMirrors()
 	for _, o := range s.Mirrors {
@@ -242,12 +229,7 @@ func (mgr *Manager) removeUnassignedData(s state.HostAssignments) (err error) {
 		}
 	}
 
-	records, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, backupRecordsDir))
-	for _, e := range records {
-		if !slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return strings.HasPrefix(e.Name(), backupRecordFileName(o.Copy)) }) {
-			err = errors.Join(err, os.Remove(filepath.Join(mgr.cfg.Dir, backupRecordsDir, e.Name())))
-		}
-	}
+	err = errors.Join(err, mgr.Backups.RemoveOtherRecords(s.Backups))
 
 	held, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, mirrorsDir))
 	for _, e := range held {

@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -86,8 +87,8 @@ func (p *pair) locked(f func()) {
 	f()
 }
 
-func (p *pair) Source(workload.CopyID, state.Data, topology.Lineage) (s Source, _ error) {
-	p.locked(func() { s = Source{Dir: p.dir, Lineage: p.lineage} })
+func (p *pair) Source(workload.CopyID, state.Data, topology.Lineage) (s backups.Source, _ error) {
+	p.locked(func() { s = backups.Source{Dir: p.dir, Lineage: p.lineage} })
 	return s, nil
 }
 

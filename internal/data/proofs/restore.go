@@ -16,7 +16,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/data/backups"
-	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/series"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -163,7 +162,7 @@ func prepareRestoredFiles(dir string, backup restic.Snapshot, order state.ProofO
 		return err
 	}
 
-	if err := mirrors.AlignBackupVolumeDirs(dir, spec.VolumeDirs(order.Assignment.Spec)); err != nil {
+	if err := backups.AlignBackupVolumeDirs(dir, spec.VolumeDirs(order.Assignment.Spec)); err != nil {
 		return err
 	}
 	for _, volume := range spec.VolumeDirs(order.Assignment.Spec) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -75,7 +76,7 @@ func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction state.
 	if err != nil {
 		return res, err
 	}
-	return res, errors.Join(mirrors.AlignVolumeDirs(tree, spec.VolumeDirs(instruction.Spec)), flushFileSystem(tree))
+	return res, errors.Join(backups.AlignVolumeDirs(tree, spec.VolumeDirs(instruction.Spec)), flushFileSystem(tree))
 }
 
 const (
@@ -111,7 +112,7 @@ func (t *inboundTransfer) restoreBackup(ctx context.Context, o state.TransferOrd
 		}
 	})
 
-	if err := t.manager.Mirrors.Restore(ctx, o, tree, t.setProgress); err != nil {
+	if err := t.manager.Mirrors.Backups.Restore(ctx, o, tree, t.setProgress); err != nil {
 		if errors.Is(context.Cause(ctx), noSpace) || durable.AvailableBytes(tree) < restoreReserve {
 			err = noSpace
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
+	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -150,17 +150,17 @@ func (mgr *Manager) branchLineageAfterRestart(id workload.CopyID, m copyDirMetad
 
 // Source returns the directory and version of a copy's data, for a round or a backup to read from. It implements
 // mirrors.DataManager.
-func (mgr *Manager) Source(id workload.CopyID, want state.Data, mirrorVersion topology.Lineage) (mirrors.Source, error) {
+func (mgr *Manager) Source(id workload.CopyID, want state.Data, mirrorVersion topology.Lineage) (backups.Source, error) {
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	s, _ := mgr.currentAssignments()
 	a := assignmentWithData(s, id, want)
 	metadata, err := mgr.metadata.read(a)
 	if err != nil {
-		return mirrors.Source{}, err
+		return backups.Source{}, err
 	}
 	if metadata.ID != want.ID || mgr.hasDataArrived(id, want) {
-		return mirrors.Source{}, transfer.ErrNoSource
+		return backups.Source{}, transfer.ErrNoSource
 	}
 
 	if len(a.Spec.Volumes) > 0 {
@@ -169,7 +169,7 @@ func (mgr *Manager) Source(id workload.CopyID, want state.Data, mirrorVersion to
 		metadata, _ = mgr.metadata.refreshFromVolumes(a, metadata, false)
 	}
 	if err := mgr.checkMissingVolume(id, metadata); err != nil {
-		return mirrors.Source{}, err
+		return backups.Source{}, err
 	}
 
 	// If the mirror is newer than the data on this host, then this host's files were replaced by older ones.
@@ -181,7 +181,7 @@ func (mgr *Manager) Source(id workload.CopyID, want state.Data, mirrorVersion to
 	// Earlier releases recorded no lineage, and it is added only for assigned copies. Start one now if it is missing.
 	metadata.Lineage = cmp.Or(metadata.Lineage, a.Lineage.RestartHistory(newTimelineID()))
 	metadata, err = mgr.branchLineageAfterRestart(id, metadata)
-	return mirrors.Source{Dir: mgr.cfg.Dirs.CopyDir(id), Lineage: metadata.Lineage, Serial: metadata.Checkpoint.Serial, Bytes: mgr.cfg.Usage(id).Bytes}, err
+	return backups.Source{Dir: mgr.cfg.Dirs.CopyDir(id), Lineage: metadata.Lineage, Serial: metadata.Checkpoint.Serial, Bytes: mgr.cfg.Usage(id).Bytes}, err
 }
 
 // Advance increments the version of a copy's data, saves it, and returns it. It implements mirrors.DataManager.

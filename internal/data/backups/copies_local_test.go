@@ -1,6 +1,6 @@
 //go:build linux
 
-package mirrors
+package backups
 
 import (
 	"errors"
@@ -13,7 +13,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 )
@@ -38,9 +37,9 @@ func TestBackupOfFilesFailsIfADatabaseIsWrittenMeanwhile(t *testing.T) {
 				t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 			}
 
-			order := state.BackupOrder{Copy: topology.CopyKey(db), Volumes: []string{"state"}}
-			b := restic.Backup{BackupSource: backups.SnapshotSubjectForCopy("main", order.Copy)}
-			made, err := backUpVolumeFiles(t.Context(), order, repo, b, Source{Dir: dir}, backupRecord{})
+			order := state.BackupOrder{Copy: topology.CopyKey{App: "db"}, Volumes: []string{"state"}}
+			b := restic.Backup{BackupSource: SnapshotSubjectForCopy("main", order.Copy)}
+			made, err := backUpVolumeFiles(t.Context(), order, repo, b, Source{Dir: dir}, Record{})
 			if made.Snapshot == "" || (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "state/index.sqlite belongs to a database") {
 				t.Errorf("%+v, %v", made, err)
 			}

@@ -1,6 +1,6 @@
 //go:build linux
 
-package mirrors
+package backups
 
 import (
 	"errors"
@@ -19,15 +19,15 @@ func TestBackupIsDue(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 55, 0, 0, time.UTC)
 	o := state.BackupOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
 	for name, c := range map[string]struct {
-		last backupRecord
+		last Record
 		want time.Duration
 	}{
-		"at its time":        {backupRecord{Repository: "r", Served: 3, Began: now.Add(-time.Minute)}, 5 * time.Minute},
-		"the first":          {backupRecord{}, 0},
-		"another repository": {backupRecord{Repository: "old", Served: 3, Began: now}, 0},
-		"requested":          {backupRecord{Repository: "r", Served: 2, Began: now}, 0},
-		"another method":     {backupRecord{Repository: "r", Served: 3, Began: now, Method: "files"}, 0},
-		"clock set back":     {backupRecord{Repository: "r", Served: 3, Began: now.Add(time.Hour)}, 0},
+		"at its time":        {Record{Repository: "r", Served: 3, Began: now.Add(-time.Minute)}, 5 * time.Minute},
+		"the first":          {Record{}, 0},
+		"another repository": {Record{Repository: "old", Served: 3, Began: now}, 0},
+		"requested":          {Record{Repository: "r", Served: 2, Began: now}, 0},
+		"another method":     {Record{Repository: "r", Served: 3, Began: now, Method: "files"}, 0},
+		"clock set back":     {Record{Repository: "r", Served: 3, Began: now.Add(time.Hour)}, 0},
 	} {
 		if got := c.last.dueIn(o, "r", now); got != c.want {
 			t.Errorf("%s: due in %v, want %v", name, got, c.want)

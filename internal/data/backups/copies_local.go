@@ -1,6 +1,6 @@
 //go:build linux
 
-package mirrors
+package backups
 
 import (
 	"context"
@@ -19,7 +19,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 	"github.com/ganglion-mesh/ganglion/internal/data/transfer"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
@@ -43,10 +42,10 @@ const (
 // localCopyBackups makes the backups of a copy that runs on this host, without using a mirror. When the copy's data is
 // replaced, as by a restore, the copy gets a new localCopyBackups.
 type localCopyBackups struct {
-	manager *Manager
-	id      workload.CopyID
-	wake    chan struct{} // capacity 1; wakes the backup loop when the backup settings change
-	stop    func()        // stops the goroutine that makes the backups, and waits for it
+	copies *Copies
+	id     workload.CopyID
+	wake   chan struct{} // capacity 1; wakes the backup loop when the backup settings change
+	stop   func()        // stops the goroutine that makes the backups, and waits for it
 
 	waited time.Duration // time that a requested backup has waited for the app to start; backup loop only
 
@@ -55,27 +54,27 @@ type localCopyBackups struct {
 	obs        state.BackupObs
 }
 
-func backupRecordFileName(key topology.CopyKey) string {
+func recordFileName(key topology.CopyKey) string {
 	return fmt.Sprintf("%s.%d.json", key.App, key.N)
 }
 
-func startLocalCopyBackups(ctx context.Context, k *Manager, assignment state.BackupOrder) *localCopyBackups {
+func startLocalCopyBackups(ctx context.Context, c *Copies, assignment state.BackupOrder) *localCopyBackups {
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	h := &localCopyBackups{
-		manager: k, id: workload.CopyID(assignment.Copy), assignment: assignment,
+		copies: c, id: workload.CopyID(assignment.Copy), assignment: assignment,
 		wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() },
 	}
-	b := backupSeries{manager: k, source: h, path: filepath.Join(k.cfg.Dir, backupRecordsDir, backupRecordFileName(assignment.Copy)), wake: h.wake}
-	last := b.loadLastBackupRecord()
-	running.Go(func() { b.run(ctx, last) })
+	b := c.NewLoop(h, filepath.Join(c.cfg.Dir, recordFileName(assignment.Copy)), h.wake)
+	last := b.LastRecord()
+	running.Go(func() { b.Run(ctx, last) })
 	return h
 }
 
-// reconcileLocalBackups starts, updates and stops the backup loops of local copies, to match the assignments. Only Run
-// changes the localBackups map.
-func (mgr *Manager) reconcileLocalBackups(ctx context.Context, orders []state.BackupOrder) {
-	ended, active := maps.Clone(mgr.localBackups), map[topology.CopyKey]*localCopyBackups{}
+// Reconcile starts, updates and stops the backup loops of local copies, to match the assignments. Only one
+// goroutine may call it. Without orders it stops all loops, and waits for them.
+func (c *Copies) Reconcile(ctx context.Context, orders []state.BackupOrder) {
+	ended, active := maps.Clone(c.localBackups), map[topology.CopyKey]*localCopyBackups{}
 	for _, o := range orders {
 		if h := ended[o.Copy]; h != nil && h.update(o) {
 			active[o.Copy] = h
@@ -88,22 +87,22 @@ func (mgr *Manager) reconcileLocalBackups(ctx context.Context, orders []state.Ba
 	}
 	for _, o := range orders {
 		if active[o.Copy] == nil {
-			active[o.Copy] = startLocalCopyBackups(ctx, mgr, o)
+			active[o.Copy] = startLocalCopyBackups(ctx, c, o)
 		}
 	}
 
-	mgr.mu.Lock()
-	mgr.localBackups = active
-	mgr.mu.Unlock()
+	c.mu.Lock()
+	c.localBackups = active
+	c.mu.Unlock()
 }
 
-// Backups returns the backup status of each copy that this host runs and backs up directly, without a mirror. The list is
+// Reports returns the backup status of each copy that this host runs and backs up directly, without a mirror. The list is
 // sorted.
-func (mgr *Manager) Backups() (list []state.HomeBackup) {
-	mgr.mu.Lock()
-	defer mgr.mu.Unlock()
-	for _, key := range slices.SortedFunc(maps.Keys(mgr.localBackups), state.CompareKeys) {
-		h := mgr.localBackups[key]
+func (c *Copies) Reports() (list []state.HomeBackup) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, key := range slices.SortedFunc(maps.Keys(c.localBackups), state.CompareKeys) {
+		h := c.localBackups[key]
 		h.mu.Lock()
 		list = append(list, state.HomeBackup{Copy: key, BackupObs: h.obs})
 		h.mu.Unlock()
@@ -124,19 +123,19 @@ func (l *localCopyBackups) update(o state.BackupOrder) bool {
 	return true
 }
 
-func (l *localCopyBackups) backupAssignment() state.BackupOrder {
+func (l *localCopyBackups) BackupAssignment() state.BackupOrder {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.assignment
 }
 
-func (l *localCopyBackups) updateBackupStatus(change func(*state.BackupObs)) {
+func (l *localCopyBackups) UpdateBackupStatus(change func(*state.BackupObs)) {
 	l.mu.Lock()
 	since := l.obs.Failing
 	change(&l.obs)
-	l.obs.Failing = failingSince(since, l.obs.Why)
+	l.obs.Failing = FailingSince(since, l.obs.Why)
 	l.mu.Unlock()
-	l.manager.cfg.Changed()
+	l.copies.cfg.Changed()
 }
 
 var errNotStarted = errors.New("the copy is not ready")
@@ -144,10 +143,10 @@ var errNotStarted = errors.New("the copy is not ready")
 // findDataToBackUp returns the copy's data. It returns errNotStarted if the copy has no data yet, or if the backup is a dump and the
 // copy is not ready.
 func (l *localCopyBackups) findDataToBackUp(o state.BackupOrder) (Source, error) {
-	if o.Backup.Dump != nil && !l.manager.cfg.Ready(l.id) {
+	if o.Backup.Dump != nil && !l.copies.cfg.Ready(l.id) {
 		return Source{}, fmt.Errorf("a dump needs the copy to run: %w", errNotStarted)
 	}
-	src, err := l.manager.cfg.Owner.Source(l.id, o.Data, "")
+	src, err := l.copies.cfg.Data.Source(l.id, o.Data, "")
 	switch {
 	case errors.Is(err, transfer.ErrNoSource):
 		return src, errNotStarted
@@ -160,37 +159,37 @@ func (l *localCopyBackups) findDataToBackUp(o state.BackupOrder) (Source, error)
 	return src, nil
 }
 
-func (l *localCopyBackups) awaitReadyForBackup(ctx context.Context, userRequested bool) bool {
+func (l *localCopyBackups) AwaitReadyForBackup(ctx context.Context, userRequested bool) bool {
 	// only the copy with the required role, such as the primary, makes the dump
-	if port := l.backupAssignment().Port; port != "" && !l.manager.cfg.Selected(l.id, port) {
-		waitForSignal(ctx, l.wake, dataPoll)
+	if port := l.BackupAssignment().Port; port != "" && !l.copies.cfg.Selected(l.id, port) {
+		wakeup.Wait(ctx, l.wake, dataPoll)
 		return false
 	}
-	if _, err := l.findDataToBackUp(l.backupAssignment()); !errors.Is(err, errNotStarted) || l.waited >= copyStartTimeout {
+	if _, err := l.findDataToBackUp(l.BackupAssignment()); !errors.Is(err, errNotStarted) || l.waited >= copyStartTimeout {
 		l.waited = 0
 		return true
 	}
 	begun := time.Now()
-	if waitForSignal(ctx, l.wake, dataPoll); userRequested {
+	if wakeup.Wait(ctx, l.wake, dataPoll); userRequested {
 		l.waited += time.Since(begun)
 	}
 	return false
 }
 
-func (l *localCopyBackups) makeBackup(
-	ctx context.Context, o state.BackupOrder, repo restic.Repository, last backupRecord, yield func(),
-) (backupRecord, error) {
+func (l *localCopyBackups) MakeBackup(
+	ctx context.Context, o state.BackupOrder, repo restic.Repository, last Record, yield func(),
+) (Record, error) {
 	src, err := l.findDataToBackUp(o)
 	if err != nil {
-		return backupRecord{}, err
+		return Record{}, err
 	}
 	// Start a new version in the data's lineage, so that this backup counts as newer than any existing mirror or backup.
-	if next, err := l.manager.cfg.Owner.Advance(l.id, o.Data); err == nil {
+	if next, err := l.copies.cfg.Data.Advance(l.id, o.Data); err == nil {
 		src.Lineage = next
 	}
 
 	b := restic.Backup{
-		BackupSource: backups.SnapshotSubjectForCopy(l.manager.cfg.Mesh, o.Copy), Labels: l.manager.backupLabels(o), Lineage: string(src.Lineage),
+		BackupSource: SnapshotSubjectForCopy(l.copies.cfg.Mesh, o.Copy), Labels: l.copies.Labels(o), Lineage: string(src.Lineage),
 		Progress: func(done, total int64) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -198,7 +197,7 @@ func (l *localCopyBackups) makeBackup(
 		},
 	}
 	if o.Series != "" {
-		b.BackupSource, b.Lineage = backups.SnapshotSubjectForCopy(l.manager.cfg.Mesh, topology.CopyKey{App: o.Copy.App}), string(o.Series)
+		b.BackupSource, b.Lineage = SnapshotSubjectForCopy(l.copies.cfg.Mesh, topology.CopyKey{App: o.Copy.App}), string(o.Series)
 	}
 
 	if o.Backup.Dump == nil {
@@ -207,10 +206,10 @@ func (l *localCopyBackups) makeBackup(
 	b.Dump = func(ctx context.Context, w io.Writer) error {
 		idleTimer := time.AfterFunc(dumpIdleTimeout, yield)
 		defer idleTimer.Stop()
-		return l.manager.cfg.Dump(ctx, l.id, o.Backup.Dump.Command, dumpOutput{w, idleTimer})
+		return l.copies.cfg.Dump(ctx, l.id, o.Backup.Dump.Command, dumpOutput{w, idleTimer})
 	}
 	snapshot, err := repo.Backup(ctx, b)
-	return backupRecordFromSnapshot(snapshot), err
+	return RecordOf(snapshot), err
 }
 
 // dumpOutput passes the output of a dump on, and restarts the idle timer after each write.
@@ -227,15 +226,15 @@ func (d dumpOutput) Write(p []byte) (int, error) {
 
 // backUpVolumeFiles backs up the volumes of a copy that may be running. It fills in the remaining fields of b.
 func backUpVolumeFiles(
-	ctx context.Context, assignment state.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord,
-) (backupRecord, error) {
+	ctx context.Context, assignment state.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last Record,
+) (Record, error) {
 	var err error
-	if b.Paths, err = volumePaths(src.Dir, assignment.Volumes); err != nil {
-		return backupRecord{}, err
+	if b.Paths, err = VolumePaths(src.Dir, assignment.Volumes); err != nil {
+		return Record{}, err
 	}
 	filled, database := inspectVolumeContents(src.Dir, assignment.Volumes)
 	if !filled && last.Filled == assignment.Data.ID { // an empty backup would displace the backups that have files
-		return backupRecord{}, errors.New("its volumes are empty, and the last backup has files; if that is intended, put a file there")
+		return Record{}, errors.New("its volumes are empty, and the last backup has files; if that is intended, put a file there")
 	}
 
 	b.Dir, b.InUse, b.OnDisk = src.Dir, true, src.Bytes
@@ -250,7 +249,7 @@ func backUpVolumeFiles(
 			"declare a dump, or remove backup.files to back up a mirror", textfile.OneLine(database))
 	}
 
-	made := backupRecordFromSnapshot(snapshot)
+	made := RecordOf(snapshot)
 	if made.Database = database; filled {
 		made.Filled = assignment.Data.ID
 	}
