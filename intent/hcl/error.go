@@ -93,8 +93,8 @@ func (f *sourceFile) sortedError() error {
 	return &Error{Problems: f.problems}
 }
 
-// maxWhy limits the characters of one message, since it may quote the user's text.
-const maxWhy = 300
+// maxWhy limits the characters of one message, with its ellipsis, since it may quote the user's text.
+const maxWhy = 301
 
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {
@@ -128,5 +128,5 @@ func snippet(src []byte, at hcl.Range) string {
 	width := min(max(utf8.RuneCountInString(string(src[start:end])), 1), most)
 	gutter := fmt.Sprintf("%5d | ", at.Start.Line)
 	mark := strings.Repeat(" ", len(gutter)-2) + "| " + strings.Repeat(" ", utf8.RuneCountInString(indent)) + strings.Repeat("^", width)
-	return gutter + strings.TrimRight(clip.Runes(line, most), " ") + "\n" + mark
+	return gutter + strings.TrimRight(clip.Runes(line, most+1), " ") + "\n" + mark // one more for the ellipsis
 }
