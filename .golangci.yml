@@ -50,5 +50,8 @@ linters:
       - {source: '\.Close\(\)', linters: [errcheck]}
       # The comments of the event structs are the text of EVENTS.md.
       - {path: '^events/(fields_|names)', linters: [revive]}
+      # The linter does not see that hidden.Of reaches these embedded fields through a type parameter.
+      - {path: ^internal/lib/hidden/, linters: [unused]}
+      - {text: '^(field|type) (exprValue|seamsField|existingConnection|connector) is unused', linters: [unused]}
 formatters:
   enable: [gofmt]

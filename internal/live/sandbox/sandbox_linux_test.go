@@ -133,7 +133,7 @@ func TestRun(t *testing.T) {
 	}
 	expect(t, p, Limits{Time: 50 * time.Millisecond}, "hang", "it ran for more than 50ms")
 	expect(t, p, Limits{Time: time.Minute, Output: 3}, "echo\nabc", "abc")
-	expect(t, p, Limits{Time: time.Minute, Output: 3}, "echo\nabcd", "it printed more than 3 bytes")
+	expect(t, p, Limits{Time: time.Minute, Output: 3}, "echo\nabcd", "it printed more than 3 B")
 
 	view := "[" + strings.Repeat(`{"labels":{"site":"a"},"load":1.5,"name":"h1"},`, 42_000) + "{}]\n" // 2 MB
 	if out, err := p.Run(t.Context(), []byte("json\n"+view), Limits{Time: time.Minute, Memory: 128 << 20}); string(out) != view {
