@@ -322,6 +322,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	if route := h.mesh.cfg.Routes; route != nil {
 		fake.Routes = func(t proxy.Table) { route(h.Name, t) }
 	}
+	fake.DialCopy = acceptAtEachPort
 	if dial := h.mesh.cfg.DialCopy; dial != nil {
 		fake.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
 	}
@@ -332,6 +333,12 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		fake.Sample = func(req peerapi.SampleRequest) peerapi.Samples { return sample(h.Name, req) }
 	}
 	return cfg
+}
+
+// acceptAtEachPort stands for programs that accept a connection at each of their ports, and close it.
+func acceptAtEachPort(context.Context, string) (net.Conn, error) {
+	conn, other := net.Pipe()
+	return conn, other.Close()
 }
 
 // bootClock returns the boot clock of the current kernel. An agent does not outlive its

@@ -49,12 +49,13 @@ type healthChecker struct {
 	binds  []workload.Bind // bind mounts of the running instance
 	wg     sync.WaitGroup
 
-	instanceCtx context.Context // cancelled when the running instance ends
-	endInstance context.CancelFunc
-	probes      []probe
-	probedAddr  string // the host address that the probes were made for
-	results     chan probeResult
-	deferred    []int // indexes of an adopted copy's checks that wait for another app's address or a secret
+	instanceCtx  context.Context // cancelled when the running instance ends
+	endInstance  context.CancelFunc
+	probes       []probe
+	probedAddr   string // the host address that the probes were made for
+	results      chan probeResult
+	portsResults chan portsResult
+	deferred     []int // indexes of an adopted copy's checks that wait for another app's address or a secret
 
 	loadWatchAsked chan struct{}      // capacity 1; see Manager.WatchLoad
 	endLoadWatch   context.CancelFunc // nil before the first watch
@@ -82,13 +83,12 @@ func (c *healthChecker) makeProbes(assigned copyAssignment) {
 	}
 }
 
-// probeOf makes the probe of one check. The probe of an invalid check always fails with
-// the reason.
-func (c *healthChecker) probeOf(assigned copyAssignment, check intent.Check) senses.Probe {
+// targetOf describes the running instance to its probes.
+func (c *healthChecker) targetOf(assigned copyAssignment) senses.Target {
 	spec, copyNetwork := c.net.applyTo(assigned.spec), c.net.Net
 	spec.Binds = c.binds
 	target := senses.Target{
-		Addrs: slices.Compact([]string{c.probedAddr, "127.0.0.1", "::1"}),
+		Addrs: slices.Compact([]string{c.cfg.HostAddr(), "127.0.0.1", "::1"}),
 		Ports: assigned.ports,
 		Dial:  c.cfg.Dial,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
@@ -99,10 +99,17 @@ func (c *healthChecker) probeOf(assigned copyAssignment, check intent.Check) sen
 
 	if copyNetwork.Namespace != "" {
 		target.Addrs = []string{cmp.Or(copyNetwork.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
-		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, copyNetwork, port) }
+		if target.Dial == nil {
+			target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, copyNetwork, port) }
+		}
 	}
+	return target
+}
 
-	run, err := newProbe(assigned.spec, check, target)
+// probeOf makes the probe of one check. The probe of an invalid check always fails with
+// the reason.
+func (c *healthChecker) probeOf(assigned copyAssignment, check intent.Check) senses.Probe {
+	run, err := newProbe(assigned.spec, check, c.targetOf(assigned))
 	if err != nil {
 		return func(context.Context) error { return err }
 	}

@@ -18,7 +18,7 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 		return
 	}
 	defer l.Close()
-	c := healthChecker{cfg: &Config{}, net: &copyNet{}, probedAddr: "127.0.0.1"}
+	c := healthChecker{cfg: &Config{HostAddr: func() string { return "127.0.0.1" }}, net: &copyNet{}}
 	o := copyAssignment{ports: map[string]int{"http": l.Addr().(*net.TCPAddr).Port}}
 	if err := c.probeOf(o, intent.Check{Type: intent.CheckTCP})(t.Context()); err != nil {
 		t.Error(err)

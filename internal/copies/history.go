@@ -15,9 +15,15 @@ type instanceHistory struct {
 	longestReady time.Duration // longest time that the copy has stayed ready; reset for each new generation
 	generation   uint64
 
-	lastLine  string                 // the last line of output of a generation that failed or lost its readiness
-	lapse     workload.ReadinessLoss // the readiness failure that the cached line of output explains
-	lastStart int                    // the copy's count of starts when lastLine was read
+	lastLine  string // the line of output that explains lastFault
+	lastFault fault
+	lastStart int // the copy's count of starts when lastLine was read
+}
+
+// fault identifies one failure of a copy's program.
+type fault struct {
+	generation uint64
+	number     int // workload.Status.Faults
 }
 
 // longestReadyPeriod returns the longest time that the copy has stayed ready since it was last redeployed. A period counts
@@ -35,17 +41,17 @@ func (h *instanceHistory) longestReadyPeriod(previous, current workload.Status) 
 	return h.longestReady
 }
 
-// lastOutput returns the line of output that explains why a copy exited, failed or lost its readiness. It reads the line at
-// once and caches it, because the copy may be removed soon. If there was no output, it tries again once after each start.
+// lastOutput returns the line of output that explains the copy's latest failure. It reads the line once for each failure,
+// and at once, because the copy may be removed soon. If there was no output, it tries again once after each start.
 func (h *instanceHistory) lastOutput(st workload.Status) string {
-	switch {
+	switch latest := (fault{st.Generation, st.Faults}); {
 	case !st.Failed && st.Lapse.After == 0 && (!st.WhyIsExit || st.Completed == st.Generation):
-		h.lastLine, h.lapse, h.lastStart = "", workload.ReadinessLoss{}, 0
-	case st.State == workload.StateFailed && !st.WhyIsExit:
+		h.lastLine, h.lastFault, h.lastStart = "", fault{}, 0
+	case st.WhyIsStart, st.State == workload.StateFailed && !st.WhyIsExit:
 		return "" // the program never started, so its output is unrelated
 	case h.read == nil || st.Starts == 0:
-	case h.lapse != st.Lapse, h.lastLine == "" && h.lastStart != st.Starts:
-		h.lastLine, h.lapse, h.lastStart = h.read(h.id), st.Lapse, st.Starts
+	case h.lastFault != latest, h.lastLine == "" && h.lastStart != st.Starts:
+		h.lastLine, h.lastFault, h.lastStart = h.read(h.id), latest, st.Starts
 	}
 	return h.lastLine
 }

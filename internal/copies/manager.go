@@ -62,7 +62,7 @@ type Config struct {
 	// copy's exit and its restart. To keep restarts fast, it may do only one write without a flush, and must not wait or
 	// wake other goroutines. The returned function wakes the event's subscribers; it is called after the restart.
 	Emit func(Event) (id string, announce func())
-	// Dial replaces TCP for the checks of copies that use the host's network. Optional.
+	// Dial replaces TCP for the probes of copies. Optional.
 	Dial func(ctx context.Context, port string) (net.Conn, error)
 	// Starved reports whether this host is so short of CPU, memory or I/O that a check's
 	// timeout should not count against the copy. Nil: never.

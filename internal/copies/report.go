@@ -59,7 +59,7 @@ type publishedRunnerState struct {
 	hasPreviousVersion bool               // the copy still follows its previous assignment while the new one waits
 	smoke              smokeRun
 	bestReady          time.Duration // longest completed period for which this generation was ready
-	lastOutput         string        // line of output that explains the copy's exit, failure or loss of readiness
+	lastOutput         string        // line of output that explains the copy's latest failure
 }
 
 // Reports returns all copies of this host, ordered by app and number.
@@ -176,7 +176,7 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed &&
 		a.GaveUp == b.GaveUp && a.Spared == b.Spared && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter &&
+		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.LapsedWhy == b.LapsedWhy &&
 		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
 		a.Doubtful == b.Doubtful && a.DataChanged == b.DataChanged && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
 }

@@ -59,6 +59,7 @@ type supervisorStateFile struct {
 	Held       bool    `json:"held,omitempty"`
 	Completed  uint64  `json:"completed,omitempty"`
 
+	AwaitsPorts  bool   `json:"awaits_ports,omitempty"`
 	ReloadedFrom uint64 `json:"reloaded_from,omitempty"`
 	Version      string `json:"version,omitempty"`
 }
@@ -95,7 +96,7 @@ func (s *restartStateStore) loadState(now time.Time) (workload.SavedState, error
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.SavedState{
 		Generation: f.Generation, Up: f.Up, WasReady: f.WasReady, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
-		OOM:    workload.OOM{Killed: f.OOM, Limit: f.OOMLimit},
+		OOM: workload.OOM{Killed: f.OOM, Limit: f.OOMLimit}, AwaitsPorts: f.AwaitsPorts,
 		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun, ReloadedFrom: f.ReloadedFrom, Version: f.Version,
 	}
 	for _, ms := range f.RestartsMS {
@@ -142,7 +143,7 @@ func (s *restartStateStore) writeStateFile(now time.Time, state workload.SavedSt
 	f := supervisorStateFile{
 		Boot: boot, Generation: state.Generation, Up: state.Up, WasReady: state.WasReady, Token: state.Token,
 		Starts: state.Starts, Tries: state.Tries, GaveUp: state.GaveUp, Failed: state.Failed,
-		OOM: state.OOM.Killed, OOMLimit: state.OOM.Limit,
+		OOM: state.OOM.Killed, OOMLimit: state.OOM.Limit, AwaitsPorts: state.AwaitsPorts,
 		Streak: state.Streak, Why: state.Why, Held: state.Held, Completed: state.Completed, ReloadedFrom: state.ReloadedFrom, Version: state.Version,
 	}
 	for _, t := range state.Restarts {

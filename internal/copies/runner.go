@@ -76,7 +76,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		inbox: mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
 		lease: copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
 		checks: healthChecker{
-			cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult),
+			cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult), portsResults: make(chan portsResult),
 			smokeResults: make(chan smokeRun), loadWatchAsked: make(chan struct{}, 1),
 		},
 		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.CopyEventKind]string{}},
@@ -169,6 +169,10 @@ func (r *runner) run(ctx context.Context) {
 			if r.dumpLoad.updates != nil && !r.assignment.checkControlsRouting(p.result.Check) {
 				p.result.Outcome = workload.Passed
 			}
+			if p.instanceCtx == r.checks.instanceCtx {
+				wake = r.step(ctx, p.result)
+			}
+		case p := <-r.checks.portsResults:
 			if p.instanceCtx == r.checks.instanceCtx {
 				wake = r.step(ctx, p.result)
 			}
@@ -328,6 +332,8 @@ func (r *runner) executeAction(ctx context.Context, a workload.Action) workload.
 		return reloadCopy(ctx, r, a)
 	case workload.Probe:
 		r.checks.beginProbe(r.assignment, a.Check)
+	case workload.ProbePorts:
+		r.checks.beginPortsProbe(r.assignment)
 	case workload.ReadActivity:
 		return r.readActivity()
 	}

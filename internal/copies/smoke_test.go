@@ -75,20 +75,20 @@ func TestOutputOfAFailingCopyIsReadOncePerStart(t *testing.T) {
 			t.Errorf("%+v: read %d times, want %d", st, reads, n)
 		}
 	}
-	lapse := func(d time.Duration, starts int) workload.Status {
-		return workload.Status{Starts: starts, Lapse: workload.ReadinessLoss{After: d}}
+	lapse := func(d time.Duration, starts, faults int) workload.Status {
+		return workload.Status{Starts: starts, Faults: faults, Lapse: workload.ReadinessLoss{After: d}}
 	}
 	look(workload.Status{Starts: 1}, "", 0)
 	look(workload.Status{Failed: true}, "", 0) // never started
-	look(lapse(time.Minute, 1), "", 1)
-	look(lapse(time.Minute, 2), "", 2) // no output: the next start may have some
+	look(lapse(time.Minute, 1, 1), "", 1)
+	look(lapse(time.Minute, 2, 1), "", 2) // no output: the next start may have some
 	said = "no such database"
-	look(lapse(time.Minute, 3), said, 3)
+	look(lapse(time.Minute, 3, 1), said, 3)
 	said = "later words"
-	look(lapse(time.Minute, 4), "no such database", 3) // the first output found is kept
-	look(lapse(time.Hour, 4), "later words", 4)
+	look(lapse(time.Minute, 4, 1), "no such database", 3) // a start is no failure
+	look(lapse(time.Minute, 4, 2), "later words", 4)
 	look(workload.Status{Starts: 5}, "", 4)
-	look(lapse(time.Minute, 5), "later words", 5)
+	look(lapse(time.Minute, 5, 3), "later words", 5)
 }
 
 // execs counts the commands of checks that run.

@@ -69,7 +69,7 @@ type Seams struct {
 	Traffic func(proxy.Table) []proxy.Traffic
 	// Routes is called with each new routing table of the ingress. It is for the same tests as Traffic.
 	Routes func(proxy.Table)
-	// DialCopy replaces TCP for the checks of copies that use the host's network.
+	// DialCopy replaces TCP for the checks of copies, and for the probes of their routed ports.
 	DialCopy func(ctx context.Context, port string) (net.Conn, error)
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
 	Reboot, Upgrade MaintenanceFunc

@@ -27,7 +27,7 @@ type DesiredState struct {
 }
 
 // Input is an event that Supervisor.Step handles. It is one of DesiredStateChanged, Adopted, SavedStateLoaded, Started, StartFailed, Exited,
-// StopEnded, Reloaded, Probed, ActivityRead, RestartAsked and Tick.
+// StopEnded, Reloaded, Probed, PortsProbed, ActivityRead, RestartAsked and Tick.
 type Input interface{ input() }
 
 type (
@@ -71,6 +71,11 @@ type (
 		// OnlyTime marks an extra probe, which has waited for Took and has no outcome.
 		OnlyTime bool
 	}
+	// PortsProbed reports the result of a ProbePorts action.
+	PortsProbed struct {
+		Outcome Outcome
+		Why     string
+	}
 	// ActivityRead reports the result of a ReadActivity action. Err is set if it failed.
 	ActivityRead struct {
 		Activity
@@ -94,6 +99,7 @@ func (Exited) input()              {}
 func (StopEnded) input()           {}
 func (Reloaded) input()            {}
 func (Probed) input()              {}
+func (PortsProbed) input()         {}
 func (RestartAsked) input()        {}
 func (Tick) input()                {}
 
@@ -123,7 +129,7 @@ type Output struct {
 	Wake    time.Time
 }
 
-// Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload, Probe and ReadActivity.
+// Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload, Probe, ProbePorts and ReadActivity.
 type Action interface{ isSupervisorAction() }
 
 type (
@@ -145,6 +151,8 @@ type (
 	// Probe asks the caller to run one health check once, and to answer with Probed. Its field Check is the index in
 	// Policy.Checks.
 	Probe struct{ Check int }
+	// ProbePorts asks the caller to connect once to each of the RoutedPorts, and to answer with PortsProbed.
+	ProbePorts struct{}
 	// ReadActivity asks the caller to read the activity of the running copy, and to answer with ActivityRead.
 	ReadActivity struct{}
 )
@@ -154,6 +162,7 @@ func (Start) isSupervisorAction()        {}
 func (Stop) isSupervisorAction()         {}
 func (Reload) isSupervisorAction()       {}
 func (Probe) isSupervisorAction()        {}
+func (ProbePorts) isSupervisorAction()   {}
 func (ReadActivity) isSupervisorAction() {}
 
 // CopyEventKind names an event in the life of a copy.

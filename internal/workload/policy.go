@@ -38,6 +38,7 @@ type Policy struct {
 	Settle     time.Duration // how long a copy without health checks must run to count as ready
 	Stop       StopRule
 	Checks     []CheckPolicy
+	Routed     bool          // the app has RoutedPorts
 	Before     bool          // run.before precedes the command
 	Data       bool          // the app declares data that its copies write
 	Deadline   time.Duration // how long a start may make no progress before the checks apply to it
@@ -80,6 +81,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 		Stable:     DefaultStable,
 		Settle:     DefaultSettle,
 		Stop:       StopRule{Signal: signal, Grace: cmp.Or(app.Stop.Grace.Std(), 10*time.Second)},
+		Routed:     len(RoutedPorts(app)) > 0,
 		Before:     len(app.Run.Before) > 0,
 		Data:       spec.WritesData(app),
 		Deadline:   cmp.Or(app.Update.Deadline.Std(), 2*time.Minute),

@@ -10,6 +10,8 @@ import (
 type reason struct {
 	text string
 	exit string // if text describes an exit: the same without the run time, such as "exit 1"; otherwise ""
+
+	start bool // text says why the program could not be started
 }
 
 // exitReason returns the reason for an exit whose description has no run time.
@@ -22,7 +24,8 @@ func (r reason) withTryCount(tries string) reason {
 	if r.isExit() {
 		return exitReason(r.exit + ", " + tries)
 	}
-	return reason{text: r.text + " (" + tries + ")"}
+	r.text += " (" + tries + ")"
+	return r
 }
 
 // WithOutputLine adds a line of output, from FindExitCauseInOutput, to the reason for a failure. Either may be

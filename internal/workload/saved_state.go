@@ -8,22 +8,23 @@ import (
 // SavedState is the part of a Supervisor's state that the agent saves, because no driver can restore it. With it, the back-off
 // and the success of a job survive a restart of the agent.
 type SavedState struct {
-	Generation uint64
-	Up         bool        // an instance of the generation is running
-	WasReady   bool        // that instance has been ready, so its start is over
-	Token      uint64      // the fencing token of the instance's lease; 0: none
-	Starts     int         // how often the generation was started
-	Began      time.Time   // when the running instance of a job began; zero: none
-	Tries      int         // failed runs of a job
-	GaveUp     bool        // the job is not tried again
-	Failed     bool        // this generation of the copy has failed, and cannot work without a change
-	Streak     int         // restarts since the last stable period
-	Restarts   []time.Time // the times of the last restarts, for the restart window; read-only
-	RetryAt    time.Time   // when the back-off ends; zero: none
-	Why        string      // why the copy does not run
-	OOM        OOM         // details of the OOM kill, if that is what ended the copy's last run
-	Held       bool        // the copy has exited, and an operator has suspended restarts (ganglion freeze --hard)
-	Completed  uint64      // the last generation that ran to completion; 0: none
+	Generation  uint64
+	Up          bool        // an instance of the generation is running
+	WasReady    bool        // that instance has been ready, so its start is over
+	AwaitsPorts bool        // that instance has not yet accepted a connection at each routed port
+	Token       uint64      // the fencing token of the instance's lease; 0: none
+	Starts      int         // how often the generation was started
+	Began       time.Time   // when the running instance of a job began; zero: none
+	Tries       int         // failed runs of a job
+	GaveUp      bool        // the job is not tried again
+	Failed      bool        // this generation of the copy has failed, and cannot work without a change
+	Streak      int         // restarts since the last stable period
+	Restarts    []time.Time // the times of the last restarts, for the restart window; read-only
+	RetryAt     time.Time   // when the back-off ends; zero: none
+	Why         string      // why the copy does not run
+	OOM         OOM         // details of the OOM kill, if that is what ended the copy's last run
+	Held        bool        // the copy has exited, and an operator has suspended restarts (ganglion freeze --hard)
+	Completed   uint64      // the last generation that ran to completion; 0: none
 	// ReloadedFrom and Version are set if the running process was reloaded instead of restarted. Drivers do not record
 	// reloads, so they are saved here. ReloadedFrom is the generation with which the process started. Version is the app
 	// version that it runs now.
@@ -47,7 +48,7 @@ func (s *Supervisor) StateToSave() SavedState {
 		m.Token = l.Token
 	}
 	if m.Up {
-		m.Began, m.WasReady = s.run.began, s.startup.phase == phaseOver
+		m.Began, m.WasReady, m.AwaitsPorts = s.run.began, s.startup.phase == phaseOver, s.awaitsPorts()
 	}
 	if m.Up && s.reload.from != 0 {
 		m.ReloadedFrom, m.Version = s.reload.from, s.inst.Spec.Version
@@ -65,7 +66,7 @@ func (s SavedState) Equal(o SavedState) bool {
 func (s SavedState) equalScalars(o SavedState) bool {
 	return s.Generation == o.Generation && s.Up == o.Up && s.Token == o.Token && s.Starts == o.Starts && s.Tries == o.Tries && s.GaveUp == o.GaveUp &&
 		s.Failed == o.Failed && s.Streak == o.Streak && s.Why == o.Why && s.OOM == o.OOM && s.Held == o.Held && s.Completed == o.Completed &&
-		s.WasReady == o.WasReady && s.ReloadedFrom == o.ReloadedFrom && s.Version == o.Version
+		s.WasReady == o.WasReady && s.AwaitsPorts == o.AwaitsPorts && s.ReloadedFrom == o.ReloadedFrom && s.Version == o.Version
 }
 
 // restoreSavedState restores the state that the agent saved before it restarted. If the copy was running then and is gone

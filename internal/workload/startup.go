@@ -41,7 +41,7 @@ func newStartup(now time.Time, p Policy) startup {
 	switch {
 	case p.Before:
 		s.phase, s.due = phaseBefore, now
-	case p.Deadline > 0 && len(p.Checks) > 0:
+	case p.Deadline > 0 && (len(p.Checks) > 0 || p.Routed):
 		s.due = now.Add(firstProbeInterval)
 	}
 	return s
@@ -100,6 +100,9 @@ func (s *startup) extendsDeadline(p Policy) bool {
 func (s *Supervisor) beginWatching(now time.Time, p Policy, adopted bool) {
 	s.health, s.startup = newHealthTracker(now, p, adopted), newStartup(now, p)
 	s.health.wasReady = s.wasReady && !adopted
+	if !adopted {
+		s.ports = portWait{active: p.Routed}
+	}
 }
 
 // onActivityRead records a reading. The grace period of the checks begins when run.before has ended.
@@ -117,7 +120,9 @@ func (s *Supervisor) onActivityRead(now time.Time, r ActivityRead) {
 	}
 }
 
-// isSlowStart reports whether the copy would be unhealthy by now if the checks did not spare it.
+// isSlowStart reports whether the copy would be unhealthy by now if the checks did not spare it. A long wait for its
+// routed ports counts too.
 func (s *Supervisor) isSlowStart() bool {
-	return s.inst != nil && s.inst.Spec.Generation == s.generation && s.startup.sparedByChecks() && s.health.hasExcusedTooManyFailures()
+	return s.inst != nil && s.inst.Spec.Generation == s.generation && s.startup.sparedByChecks() &&
+		(s.health.hasExcusedTooManyFailures() || s.awaitsPorts() && s.ports.long)
 }

@@ -25,26 +25,30 @@ type Status struct {
 	Busy      bool   // a check has lately been answered late or slowly
 	Doubt     string // why traffic should go to other copies, even if this one is not marked unhealthy yet
 	Crashes   Crashes
-	// Lapse describes the copy's longest period of readiness that ended in a failure. It is zero if there was none. It is
-	// reset by a new generation or an agent restart.
-	Lapse     ReadinessLoss
-	Why       string // why the copy does not run, or is not ready; empty if it is ready
-	WhyIsExit bool   // Why describes how the program exited
-	OOM       OOM    // set if this generation's last run was OOM-killed; stays set during the next run
+	// Faults counts how often a run of this generation has ended by itself, failed its checks or timed out.
+	Faults int
+	// Lapse is zero unless a period of readiness has ended in a failure. It is reset by a new generation or an agent restart.
+	Lapse      ReadinessLoss
+	Why        string // why the copy does not run, or is not ready; empty if it is ready
+	WhyIsExit  bool   // Why describes how the program exited
+	WhyIsStart bool   // Why says why the program could not be started
+	OOM        OOM    // set if this generation's last run was OOM-killed; stays set during the next run
 }
 
 // ReadinessLoss records that a ready copy exited by itself or failed its checks.
 type ReadinessLoss struct {
-	After     time.Duration // how long the copy had been continuously ready
-	Why       string
-	WhyIsExit bool // Why describes how the program exited
+	After     time.Duration // the longest time that the copy had been continuously ready before a failure
+	Why       string        // the latest failure
+	WhyIsExit bool          // Why describes how the program exited
 }
 
-// recordIfLongestReady records that a copy has stopped being ready. Only the longest period of readiness is kept, so a
-// shorter one is ignored.
-func (l *ReadinessLoss) recordIfLongestReady(now, readySince time.Time, why reason) {
-	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
-		*l = ReadinessLoss{After: after, Why: why.text, WhyIsExit: why.isExit()}
+// record records a failure of a copy. readySince is zero if the copy was not ready.
+func (l *ReadinessLoss) record(now, readySince time.Time, why reason) {
+	if !readySince.IsZero() {
+		l.After = max(l.After, now.Sub(readySince))
+	}
+	if l.After > 0 {
+		l.Why, l.WhyIsExit = why.text, why.isExit()
 	}
 }
 
@@ -65,6 +69,8 @@ func (s *Supervisor) Status() Status {
 		Lapse:      s.readinessLoss,
 		Why:        s.why.text,
 		WhyIsExit:  s.why.isExit(),
+		WhyIsStart: s.why.start,
+		Faults:     s.faults,
 		OOM:        s.oom,
 		Crashes:    s.backoff.crashes(),
 	}
@@ -89,11 +95,22 @@ func (s *Supervisor) Status() Status {
 	case s.hasCompleted() && s.desired.Policy.MayEnd:
 		st.Why, st.WhyIsExit = donePrefix+st.Why, false
 	case s.inst != nil && !st.Ready && st.Why == "":
-		if st.Why = s.health.notReadyReason(); s.startup.phase == phaseBefore && s.startup.last.Before {
-			st.Why = BeforeName + " is running"
-		}
+		st.Why = s.startWaitReason()
+	case s.inst != nil && st.WhyIsExit && s.awaitsPorts() && s.ports.long: // the exit of an earlier run no longer explains the wait
+		st.Why, st.WhyIsExit = s.ports.why, false
 	}
 	return st
+}
+
+// startWaitReason returns why the running instance has not become ready yet, or "".
+func (s *Supervisor) startWaitReason() string {
+	if s.startup.phase == phaseBefore && s.startup.last.Before {
+		return BeforeName + " is running"
+	}
+	if why := s.health.notReadyReason(); why != "" || !s.awaitsPorts() {
+		return why
+	}
+	return s.ports.why
 }
 
 // Done reports whether the copy is neither wanted nor running, so that supervision can
@@ -134,6 +151,9 @@ func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 
 	if at = s.startup.due; !s.startup.suspendsProbes() {
 		at = earlier(at, s.health.nextWake(now))
+	}
+	if s.probesPorts() {
+		at = earlier(at, s.ports.due)
 	}
 	if s.desired != nil {
 		at = earlier(at, s.run.deadline(s.desired.Policy, s.freeze))

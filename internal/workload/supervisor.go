@@ -34,6 +34,7 @@ type Supervisor struct {
 	inFlight State // action in flight: StateStarting, StateStopping, or StateRunning for a reload; or ""
 	health   healthTracker
 	startup  startup
+	ports    portWait
 	reload   reloadState
 
 	// These fields belong to the current generation.
@@ -52,6 +53,7 @@ type Supervisor struct {
 	tries           int  // failed runs of a job
 	gaveUp          bool // the job, or the copy with Policy.Never, is not tried again
 	readinessLoss   ReadinessLoss
+	faults          int // how often a run has ended by itself, failed its checks or timed out
 	why             reason
 	oom             OOM // the OOM kill, if any, of the last run that ended
 
@@ -116,6 +118,8 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 		onReloaded(s, now, in, &out)
 	case Probed:
 		s.onProbed(now, in, &out)
+	case PortsProbed:
+		s.onPortsProbed(now, in)
 	case ActivityRead:
 		s.onActivityRead(now, in)
 	case RestartAsked:
@@ -185,7 +189,7 @@ func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
 	s.restartCause, s.failure, s.why, s.oom = "", failureState{}, reason{}, OOM{}
 	s.heldByFreeze, s.restartAsked, s.fastRestart, s.wasStable, s.emittedNeedsHuman = false, false, false, false, time.Time{}
 	s.tries, s.gaveUp, s.readinessLoss, s.run, s.reload.failed = 0, false, ReadinessLoss{}, jobTimeoutTimer{}, ""
-	s.wasReady = false
+	s.wasReady, s.faults = false, 0
 }
 
 // onAdopted records an adopted instance. Its health checks start once its policy is known.
@@ -194,6 +198,9 @@ func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 	if m := s.savedState; m.ReloadedFrom != 0 && m.ReloadedFrom == inst.Spec.Generation {
 		s.inst, s.reload.from = withVersion(inst, m.Version, m.Generation), m.ReloadedFrom
 	}
+	// The copy may be serving, so it waits for its ports only if the last agent was waiting, or did not know this instance.
+	known := s.savedState.Up && s.savedState.Generation == s.inst.Spec.Generation && s.savedState.Starts == inst.Start
+	s.ports = portWait{active: s.savedState.AwaitsPorts || !known}
 	if s.desired != nil && s.desired.Generation == s.inst.Spec.Generation {
 		s.starts = inst.Start
 		s.beginWatching(now, s.desired.Policy, true)
@@ -236,7 +243,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 
 func (s *Supervisor) onStartFailed(now time.Time, result StartFailed, out *Output) {
 	s.inFlight, s.restartAsked, s.fastRestart = "", false, false
-	s.why, s.oom = reason{text: result.Why}, OOM{}
+	s.why, s.oom = reason{text: result.Why, start: true}, OOM{}
 	s.failure.portTaken = result.Kind == FailedPort
 	if result.Kind != FailedTaken {
 		s.failure.staticPortTakenSince = time.Time{}
@@ -305,6 +312,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 
 	s.why, s.oom, s.backoff.lastExitClean = describeExit(exit), exit.OOM, exit.Succeeded()
+	s.faults++
 	if s.desired.Policy.Once && exit.Succeeded() || s.desired.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
 		s.completed, s.failure, s.restartCause = s.generation, failureState{}, ""
 		return
@@ -317,7 +325,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 
 	if !exit.Fenced {
-		s.readinessLoss.recordIfLongestReady(s.exitAt, wasReady, s.why)
+		s.readinessLoss.record(s.exitAt, wasReady, s.why)
 		// The checks have spared the copy in vain, so it fails as if they had not.
 		s.failure.generationFailed = s.failure.generationFailed || slow && !s.wasStable
 		s.countFailedRun(now, out)
@@ -445,14 +453,15 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	}
 	if why := s.run.overdueReason(now, s.desired.Policy, s.freeze); why != "" {
 		s.why = exitReason(why)
+		s.faults++
 		s.emitNeedsHuman(now, out)
 		s.stop(now, why, NoteNeedsHuman, out)
 		return
 	}
 
-	if s.readySince.IsZero() && s.startup.phase != phaseBefore && s.health.isReady(now) {
+	if s.readySince.IsZero() && s.startup.phase != phaseBefore && !s.awaitsPorts() && s.health.isReady(now) {
 		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
-		s.why, s.startup = reason{}, startup{}
+		s.why, s.startup, s.ports = reason{}, startup{}, portWait{}
 		out.emitEvent(CopyEvent{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
 
@@ -472,6 +481,10 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	if s.startup.takeDueReading(now) {
 		out.Actions = append(out.Actions, ReadActivity{})
 	}
+	if s.probesPorts() && !now.Before(s.ports.due) {
+		s.ports.due = now.Add(portProbeLostAfter)
+		out.Actions = append(out.Actions, ProbePorts{})
+	}
 	if s.startup.suspendsProbes() {
 		return
 	}
@@ -482,12 +495,13 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 
 // onUnhealthy handles a failing health check. If this generation of the copy has never run stably, it is marked as failed.
 func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
-	s.readinessLoss.recordIfLongestReady(now, s.readySince, reason{text: failing.why})
+	s.readinessLoss.record(now, s.readySince, reason{text: failing.why})
 	s.readySince, s.why = time.Time{}, reason{text: failing.why}
 	if s.emittedUnhealthy {
 		return
 	}
 	s.emittedUnhealthy = true
+	s.faults++
 	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable
 	out.emitEvent(CopyEvent{
 		Kind: NoteUnhealthy, Cause: s.restartCause, Instance: *s.inst, Why: failing.why, Check: failing.check, Count: failing.failures,
