@@ -45,7 +45,7 @@ func (m *meshMember) readIngressTraffic(ctx context.Context) ([]api.Traffic, err
 func toAPITraffic(t proxy.Traffic) api.Traffic {
 	out := api.Traffic{
 		App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum,
-		Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open, Stray: t.Stray,
+		Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open, Stray: t.Stray, FailedByClient: t.FailedByClient,
 	}
 	if len(t.Copies) > 0 {
 		out.Copies = make(map[int]api.CopyTraffic, len(t.Copies))

@@ -17,7 +17,7 @@ import (
 type Route struct {
 	Name string `json:"name" hcl:",label"` // a DNS name such as app.example.com, or *.example.com, where * matches one label
 	Path string `json:"path,omitempty"`    // a prefix of the URL path, matched by whole segments; default /
-	Port string `json:"port,omitempty"`    // name of a port; default: the only one
+	Port string `json:"port,omitempty"`    // name of a port, which must accept a connection before a copy is ready; default: the only one
 	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
 	// in PEM. The default is TLSMesh for a private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`
@@ -135,7 +135,7 @@ func checkDNSName(name string) error {
 
 // checkRoutes validates the app's routes. The app's defaults must already be filled in.
 func (a App) checkRoutes(f field) {
-	if rate := a.Update.MaxErrorRate; !(rate >= 0 && rate < 1) {
+	if rate := a.Update.MaxErrorRate; !(rate >= 0 && rate <= 1) {
 		f.at("update.max_error_rate").fail("%v is not a share below 1; for five requests in a hundred, write 0.05 or \"5%%\"", rate)
 	}
 

@@ -195,12 +195,16 @@ type Update struct {
 	// first and another program has changed its data.
 	OnFailure string `json:"on_failure,omitempty"`
 	// MaxErrorRate is the highest share of ingress requests that a new version may answer with 5xx before it counts as
-	// failed: 0.05, in HCL also "5%".
+	// failed: 0.05, in HCL also "5%". By default, a version fails if most of its requests fail while those of the old copies
+	// succeed. With "100%", which is 1 in Go, requests never fail a version.
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
 	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst; the default depends on the volumes
 	// MinReady is how many copies must remain ready when the mesh stops a copy. Copies on lost hosts count as down.
 	MinReady int `json:"min_ready,omitempty"`
 }
+
+// IgnoresErrors reports whether failed requests never fail a new version.
+func (u Update) IgnoresErrors() bool { return u.MaxErrorRate == 1 }
 
 // Disconnect is the policy for the copies of a lost host.
 type Disconnect struct {

@@ -23,6 +23,10 @@ type Traffic struct {
 	// Stray counts the 5xx answers for a single URL that has never worked, such as one that a crawler found.
 	Stray uint64 `json:"stray,omitempty"`
 
+	// FailedByClient counts the 5xx answers and abandoned requests for each of 64 groups of clients. It is not part of the
+	// API's answers. Plus passes it through unchanged.
+	FailedByClient map[uint8]uint64 `json:"-"`
+
 	// Copies counts the requests to each copy, by copy number. The functions Plus and TrafficSince pass it through
 	// unchanged.
 	Copies map[int]CopyTraffic `json:"copies,omitempty"`
@@ -110,7 +114,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 func (t Traffic) since(before Traffic) Traffic {
 	d := t
 	d.Codes, d.Durations, d.Timed, d.Seconds = maps.Clone(t.Codes), slices.Clone(t.Durations), t.Timed-before.Timed, t.Seconds-before.Seconds
-	d.Abandoned, d.Stray = t.Abandoned-before.Abandoned, t.Stray-before.Stray
+	d.Abandoned, d.Stray, d.FailedByClient = t.Abandoned-before.Abandoned, t.Stray-before.Stray, maps.Clone(t.FailedByClient)
 	if t.Timed < before.Timed || t.Abandoned < before.Abandoned || t.Stray < before.Stray {
 		return t
 	}
@@ -127,6 +131,13 @@ func (t Traffic) since(before Traffic) Traffic {
 			return t
 		}
 		d.Durations[i].Count -= b.Count
+	}
+	for group, n := range before.FailedByClient {
+		if d.FailedByClient[group] < n {
+			return t
+		} else if n > 0 {
+			d.FailedByClient[group] -= n
+		}
 	}
 	return d
 }

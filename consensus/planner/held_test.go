@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -89,4 +90,26 @@ func TestScalingUpDoesNotRestartACopyThatHasJustRecovered(t *testing.T) {
 		t.Error("the ready copy was restarted")
 	}
 	w.wantState("api", AppSteady)
+}
+
+func TestHeldRolloutQuotesTheLatestCrashOfACopyThatIsReadyInBetween(t *testing.T) {
+	r := newErrorRig(t, func(a *intent.App) {
+		a.Update.MaxErrorRate, a.Update.OnFailure, a.Update.Order = 0, intent.OnFailureHold, intent.OrderStopFirst
+	})
+	r.readyFor = 0
+	r.want("the copy is changed", "rolling")
+	for _, cause := range []string{"no such database", "disk full"} {
+		for _, o := range r.obs.Hosts {
+			for key, c := range o.Copies {
+				c.LapsedAfter, c.LapsedWhy = time.Minute, cause
+				o.Copies[key] = c
+			}
+		}
+		for _, c := range Decide(r.State, r.obs).Commands {
+			r.Must(c)
+		}
+		if st := Status(r.State, r.obs)[0]; st.State != AppHeld || !strings.Contains(st.Why, cause) {
+			t.Errorf("%s: %s, want %q", st.State, st.Why, cause)
+		}
+	}
 }

@@ -82,6 +82,12 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 		return // a rollback is never abandoned; wait for its copies
 	}
 
+	if reason := p.view.comparisonFailureReason(a); reason != "" {
+		p.fail(a, reason)
+		a.halted = true // also with on_failure = forward, because the copies themselves look healthy
+		return
+	}
+
 	failing := a.tooManyErrors()
 	if failing {
 		if p.fail(a, a.errorRateFailureReason()); a.halted {
@@ -136,7 +142,7 @@ func (a *appPlan) failureReason(c *copyPlan) string {
 	switch {
 	case c.obs.Failed:
 	case c.failedAfterHealthy():
-		why = fmt.Sprintf("%s; it had been ready for %s", cmp.Or(c.obs.LapsedWhy, "its host does not say why"), c.obs.LapsedAfter.Round(time.Second/10))
+		why = c.readinessLossText()
 	case c.ready || c.unreadyFor() < a.deadline:
 		why = fmt.Sprintf("within %s it was never ready for %s on end", a.Spec.Update.Deadline, a.Spec.Update.HealthyFor)
 	default:
@@ -149,6 +155,11 @@ func (a *appPlan) failureReason(c *copyPlan) string {
 		}
 	}
 	return state.FormatCopyProblem(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
+}
+
+// readinessLossText describes the latest failure of a copy that has been ready.
+func (c *copyPlan) readinessLossText() string {
+	return fmt.Sprintf("%s; it had been ready for %s", cmp.Or(c.obs.LapsedWhy, "its host does not say why"), c.obs.LapsedAfter.Round(time.Second/10))
 }
 
 // deadlineSettingName returns the name of the setting with which a user raises the app's update deadline.

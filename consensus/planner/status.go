@@ -292,6 +292,8 @@ func (v *meshView) presentRolloutReason(a *appPlan) string {
 		return state.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now") + v.refusedRollbackText(a)
 	case c.obs.Failed && c.obs.Why != "" && (c.obs.State == topology.CopyFailed || c.obs.State == topology.CopyBackoff):
 		return state.Clip(a.failureReason(c)) + v.refusedRollbackText(a)
+	case c.obs.LapsedAfter > 0 && c.obs.LapsedAfter >= a.healthyFor:
+		return state.Clip(state.FormatCopyProblem(key.String(), c.Host, c.readinessLossText())) + v.refusedRollbackText(a)
 	}
 	return r.Reason
 }

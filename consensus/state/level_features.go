@@ -36,6 +36,7 @@ var features = []Feature{
 		Level: WriterLevel, Name: "restart.limit = 0 without a job", Fields: []string{"state.PutIntents.RunsOnce", "state.Placement.Ended"},
 		form: formOf(intent.App.RunsOnce), onHosts: true,
 	},
+	{Level: WriterLevel, Name: `max_error_rate = "100%"`, form: formOf(intent.Update.IgnoresErrors)},
 	{Level: WriterLevel, Name: "a move with the files of $STATE_DIR", Fields: []string{
 		"state.MoveCopy.Files", "state.Transfer.Files", "state.AdvanceTransfer.Failed", "state.Placement.FilesFrom",
 	}},

@@ -120,7 +120,7 @@ type HostObs struct {
 	// Ingress reports whether the host's ingress answers requests.
 	Ingress bool `json:"-"`
 	// Trials holds the request counts of the host's ingress, for each app whose rollout is judged by its error rate; see
-	// App.RolloutWatchesErrorRate.
+	// App.RolloutWatchesErrorRate and RolloutComparesVersions.
 	Trials map[string]TrialObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.

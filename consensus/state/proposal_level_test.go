@@ -28,6 +28,15 @@ func TestNewFormOfADeclarationRequiresItsLevel(t *testing.T) {
 	}
 }
 
+func TestErrorRateWithoutALimitRequiresItsLevel(t *testing.T) {
+	for rate, refused := range map[float64]bool{0: false, 0.99: false, 1: true} {
+		app := intent.App{Name: "web", Update: intent.Update{MaxErrorRate: rate}}
+		if err := ThisRelease().CheckCommand(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}}}, MinLevel); (err != nil) != refused {
+			t.Errorf("max_error_rate %v at the floor: %v", rate, err)
+		}
+	}
+}
+
 func TestAmbiguousCronDayFieldsAreRewritten(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	if got := DisambiguateCronDays(in).Apps[0].Schedule; got != "0 0 */2 * &MON" {

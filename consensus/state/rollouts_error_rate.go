@@ -13,6 +13,8 @@ type TrialObs struct {
 	Errors   uint64        // answers with status 5xx
 	Counted  time.Duration // the time that the counts cover
 	Age      time.Duration // how long ago these counts were taken
+
+	Compared *TrafficComparison // nil if the host has compared no requests; read-only
 }
 
 // RolloutWatchesErrorRate reports whether failed requests to the app's new version currently count against update.max_error_rate.
@@ -25,5 +27,13 @@ func (a App) RolloutWatchesErrorRate() bool {
 // HasErrorRateLimit reports whether the app's rollout is subject to update.max_error_rate. That requires ingress routes;
 // rollbacks and jobs are exempt.
 func (a App) HasErrorRateLimit() bool {
-	return a.Spec.Update.MaxErrorRate > 0 && len(a.Spec.Routes) > 0 && !a.Rollout.Back && !a.IsJob()
+	return a.Spec.Update.MaxErrorRate > 0 && !a.Spec.Update.IgnoresErrors() && a.mayFailByRequests()
 }
+
+// RolloutComparesVersions reports whether the requests to the app's new version are currently compared with those to its old
+// copies. That is the default without update.max_error_rate. In a blue-green update, the two never serve at the same time.
+func (a App) RolloutComparesVersions() bool {
+	return a.Spec.Update.MaxErrorRate == 0 && a.mayFailByRequests() && a.NewVersionNotYetStable() && a.Rollout.Outcome == "" && !a.Stopped && !a.BlueGreen()
+}
+
+func (a App) mayFailByRequests() bool { return len(a.Spec.Routes) > 0 && !a.Rollout.Back && !a.IsJob() }

@@ -26,6 +26,9 @@ import (
 // TestMain is also the app of the tests, which answers with its greeting and the name of its copy.
 func TestMain(m *testing.M) {
 	if greeting := os.Getenv("HTTPS_TEST_GREETING"); greeting != "" {
+		if greeting == deaf {
+			time.Sleep(time.Hour)
+		}
 		if port := os.Getenv("PORT_IMAPS"); port != "" {
 			serveTLS(port, os.Getenv("CREDENTIALS_DIRECTORY")+"/tls")
 		}

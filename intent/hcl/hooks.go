@@ -74,7 +74,7 @@ var hooks = hookTable(
 			s.body.SetAttributeValue("limit", cty.Zero)
 		}
 	}),
-	newAttributeHook("max_error_rate", func(b *block, u *intent.Update) { b.decodeRatio("max_error_rate", &u.MaxErrorRate) }, nil),
+	newAttributeHook("max_error_rate", func(b *block, u *intent.Update) { b.decodeRatio("max_error_rate", &u.MaxErrorRate) }, writeMaxErrorRate),
 	newAttributeHook("limit", func(b *block, r *intent.Reflex) {
 		b.decodeString("limit", &r.Limit)
 		r.Limit = normalizeDurationAfter("/", r.Limit)
@@ -103,7 +103,8 @@ func (b *block) refuseEmpty(name string, empty bool, advice string) {
 	}
 }
 
-// decodeRatio decodes a number such as 0.05, or a percentage such as "5%". It refuses 0, which would turn a limit off.
+// decodeRatio decodes a number such as 0.05, or a percentage such as "5%". It refuses 0, which would stand for the default,
+// and a bare 1, which may be meant as "1%".
 func (b *block) decodeRatio(name string, into *float64) {
 	a := b.attrs[name]
 	if a == nil {
@@ -122,5 +123,16 @@ func (b *block) decodeRatio(name string, into *float64) {
 	if err != nil || v == 0 {
 		b.addf(a.Expr.Range(), "%s: %s is not a share above 0, such as 0.05 or \"5%%\"", name, quoteForMessage(s))
 	}
+	if v == 1 && !percent {
+		b.addf(a.Expr.Range(), `%s: 1 is ambiguous; write "1%%" for one request in a hundred, or "100%%" for no limit`, name)
+	}
 	*into = v
+}
+
+func writeMaxErrorRate(s blockWriter, u intent.Update) {
+	if u.IgnoresErrors() {
+		s.body.SetAttributeValue("max_error_rate", cty.StringVal("100%"))
+	} else if u.MaxErrorRate != 0 {
+		s.body.SetAttributeValue("max_error_rate", cty.NumberFloatVal(u.MaxErrorRate))
+	}
 }

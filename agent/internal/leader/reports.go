@@ -223,7 +223,7 @@ func sameReport(a, b peerapi.Report) bool {
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Files, b.Files) && slices.Equal(a.Lineages, b.Lineages) &&
 		slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && a.StoredFresh == b.StoredFresh && slices.Equal(a.Outliers, b.Outliers) &&
-		slices.EqualFunc(a.Trials, b.Trials, func(x, y peerapi.TrialReport) bool { return x.Errors == y.Errors }) &&
+		slices.EqualFunc(a.Trials, b.Trials, sameTrial) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y peerapi.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
@@ -231,6 +231,11 @@ func sameReport(a, b peerapi.Report) bool {
 			x.DataBytes, x.DataWritten, y.DataBytes, y.DataWritten = 0, nil, 0, nil
 			return x == y
 		})
+}
+
+// sameTrial reports whether two counts of a rollout's requests have the same failures.
+func sameTrial(a, b peerapi.TrialReport) bool {
+	return a.Errors == b.Errors && (b.Compared == nil || b.Compared.BadPeriods == 0 || a.Compared != nil && a.Compared.Requests == b.Compared.Requests)
 }
 
 func sameMaintenance(a, b *state.MaintenanceReport) bool {

@@ -3,7 +3,7 @@
 // request.
 //
 // During a rollout, it also counts the requests that the ingress passes to the new version. The leader compares the sum of
-// all hosts with update.max_error_rate.
+// all hosts with update.max_error_rate, or else with the requests of the old copies.
 package errorrate
 
 import (

@@ -22,7 +22,7 @@ type RolloutRequestCounter struct {
 	Changed func() <-chan struct{}
 	Read    func(context.Context) ([]api.Traffic, error)
 	Every   func() time.Duration // returns the pause between two readings of the ingress's counters
-	Counted func()               // called when the result of Reports has changed
+	Counted func()               // called when the leader should get the result of Reports at once
 
 	mu          sync.Mutex
 	rollouts    map[string]*rolloutRequestCounts // counts for the version being rolled out, by app name
@@ -33,8 +33,9 @@ type RolloutRequestCounter struct {
 type rolloutRequestCounts struct {
 	names.MonitoredRollout
 	requests, errors uint64
-	first            time.Time // time of the first reading of the ingress's counters; zero before it
-	last             time.Time // time of the last reading; until then, when the rollout was first seen
+	comparer         versionComparer // used only if Compares is set
+	first            time.Time       // time of the first reading of the ingress's counters; zero before it
+	last             time.Time       // time of the last reading; until then, when the rollout was first seen
 }
 
 // Run counts until ctx ends.
@@ -50,7 +51,9 @@ func (c *RolloutRequestCounter) Run(ctx context.Context) error {
 			if reading, err := c.Read(ctx); err == nil { // after an error, the reported age of the counts grows
 				c.addReading(reading, at)
 			}
-			c.Counted()
+			if c.hasUrgentCounts() {
+				c.Counted()
+			}
 			due = time.After(c.Every())
 		}
 
@@ -90,17 +93,33 @@ func (c *RolloutRequestCounter) syncTrackedRollouts(apps map[string]names.App, n
 func (c *RolloutRequestCounter) addReading(reading []api.Traffic, readAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, more := range api.TrafficSince(c.lastReading, reading) {
+	requests := api.TrafficSince(c.lastReading, reading)
+	for _, more := range requests {
 		if t := c.rollouts[more.App]; t != nil && t.Version == more.Version && !t.first.IsZero() {
 			t.requests, t.errors = t.requests+more.Requests(), t.errors+more.Errors()
 		}
 	}
 	c.lastReading = reading
-	for _, t := range c.rollouts {
+	for app, t := range c.rollouts {
+		if t.Compares && !t.first.IsZero() {
+			t.comparer.add(requests, app, t.Version)
+		}
 		if t.last = readAt; t.first.IsZero() {
 			t.first = readAt
 		}
 	}
+}
+
+// hasUrgentCounts reports whether a rollout waits for the counts, or may fail by them. Other counts wait for the next heartbeat.
+func (c *RolloutRequestCounter) hasUrgentCounts() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range c.rollouts {
+		if !t.Compares || t.comparer.ended.BadPeriods > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // Reports returns the request and error counts of each version being rolled out, sorted by app.
@@ -112,6 +131,9 @@ func (c *RolloutRequestCounter) Reports() (list []peerapi.TrialReport) {
 		r := peerapi.TrialReport{App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, AgeMS: time.Since(t.last).Milliseconds()}
 		if !t.first.IsZero() {
 			r.CountedMS = t.last.Sub(t.first).Milliseconds()
+		}
+		if t.comparer.ended.Requests > 0 {
+			r.Compared = new(t.comparer.ended)
 		}
 		list = append(list, r)
 	}

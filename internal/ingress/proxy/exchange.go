@@ -196,7 +196,7 @@ func (e *exchange) countRequest(code int) {
 		}
 	}
 	e.decrementOpenRequests()
-	counter.recordRequest(code, e.took, e.upload != nil, e.chosen)
+	counter.recordRequest(code, e.took, e.upload != nil, e.chosen, e.from.client)
 	e.code = 0
 }
 

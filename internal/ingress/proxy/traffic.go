@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"maps"
+	"math/bits"
 	"net/http"
 	"slices"
 	"sync"
@@ -30,6 +31,10 @@ type Traffic struct {
 	Open      uint64 `json:"open,omitempty"`      // requests in progress, not yet in Codes; set only in the entry without a Version
 
 	Stray uint64 `json:"stray,omitempty"` // 5xx responses left out of the error rate because the URL has always been broken
+
+	// FailedByClient counts the 5xx responses and abandoned requests for each of 64 groups of clients; see clientSet. The
+	// method Add ignores them.
+	FailedByClient map[uint8]uint64 `json:"failed_by_client,omitempty"`
 
 	Copies map[int]CopyTraffic `json:"copies,omitempty"` // request counts by copy number; the method Add ignores them
 }
@@ -101,7 +106,7 @@ func (s *Server) Traffic() []Traffic {
 		c.mu.Lock()
 		c.counts.Hanging, c.counts.Open = c.countHanging(), uint64(c.open.Load())
 		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
-			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
+			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies), FailedByClient: maps.Clone(c.counts.FailedByClient)}
 			t.Add(c.counts)
 			for _, n := range outliers[c] {
 				counts := t.Copies[n]
@@ -186,7 +191,7 @@ func (c *requestCounter) countIgnorableError() {
 }
 
 // recordRequest records a finished request. The backend is nil if the request reached none.
-func (c *requestCounter) recordRequest(statusCode int, took time.Duration, hadBody bool, servedBy *backend) {
+func (c *requestCounter) recordRequest(statusCode int, took time.Duration, hadBody bool, servedBy *backend, from clientSet) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -204,6 +209,7 @@ func (c *requestCounter) recordRequest(statusCode int, took time.Duration, hadBo
 		counts := c.counts.Copies[servedBy.copy]
 		if counts.Requests++; abandoned || statusCode/100 == 5 {
 			counts.Failed++
+			c.counts.FailedByClient[uint8(bits.TrailingZeros64(uint64(from)))]++
 		}
 		c.counts.Copies[servedBy.copy] = counts
 	}
@@ -228,7 +234,10 @@ func (cs counters) markAllUnused() {
 func (cs counters) counterFor(app, version string) *requestCounter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
-		cs[key] = &requestCounter{waiting: map[*exchange]struct{}{}, counts: Traffic{Codes: map[int]uint64{}, Copies: map[int]CopyTraffic{}}}
+		cs[key] = &requestCounter{
+			waiting: map[*exchange]struct{}{},
+			counts:  Traffic{Codes: map[int]uint64{}, Copies: map[int]CopyTraffic{}, FailedByClient: map[uint8]uint64{}},
+		}
 		if version == "" {
 			cs[key].paths = &brokenURLDetector{seed: maphash.MakeSeed()}
 		}

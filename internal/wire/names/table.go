@@ -42,10 +42,12 @@ type App struct {
 }
 
 // MonitoredRollout identifies a rollout whose requests the ingress hosts count, to detect a failing version. It is zero unless
-// state.App.RolloutWatchesErrorRate is true.
+// state.App.RolloutWatchesErrorRate or RolloutComparesVersions is true.
 type MonitoredRollout struct {
 	Version string `json:"version"`
 	Started uint64 `json:"started"` // the rollout's Started value, which tells repeated attempts apart
+
+	Compares bool `json:"compares,omitempty"` // the app has no max_error_rate, so the version is compared with the old copies
 }
 
 // Copy is the entry of a placed copy in the names table. Addr and Listening are set only if Ready, Withdrawn or Unready is
@@ -177,8 +179,8 @@ func Build(state *state.State, reports map[string]Reported, previous Table) Tabl
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
-		if a.RolloutWatchesErrorRate() {
-			entry.Trial = MonitoredRollout{a.Version, a.Rollout.Started}
+		if compares := a.RolloutComparesVersions(); compares || a.RolloutWatchesErrorRate() {
+			entry.Trial = MonitoredRollout{Version: a.Version, Started: a.Rollout.Started, Compares: compares}
 		}
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.IsIdleBlueGreenCopy(p) {
