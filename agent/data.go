@@ -35,7 +35,7 @@ type dataParts struct {
 func (d *dataParts) build(m *meshMember) (err error) {
 	d.backups = backups.New(backups.Config{
 		Raft: m.raft, Observe: m.leader.Observations, Secret: m.secrets.vault.Open, Artifacts: m.packages.artifacts, Packages: m.packages.manager,
-		Snapshot: func(ctx context.Context) (state.Backup, error) { return m.api.Snapshot(ctx) },
+		Snapshot: func(ctx context.Context) (state.Backup, error) { return m.control.Snapshot(ctx) },
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
 

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
-// hostInfo implements server.Host.
+// hostInfo implements control.Host.
 type hostInfo struct {
 	self         *mesh.Self
 	cfg          *Config

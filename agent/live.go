@@ -5,7 +5,8 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/server"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/live"
@@ -30,8 +31,8 @@ func (l *liveParts) build(m *meshMember) {
 // checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
 // error if the given operator would not be allowed to apply them by hand.
 func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *state.State, declarations intent.Intents) error {
-	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations),
-		server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
+	return cmp.Or(rights.AuthorizeDeclarations(op, state, declarations),
+		control.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
 }
 
 // sampleMetrics measures on this host the values that live programs read. A live program is a user's program that

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leader"
 	"github.com/ganglion-mesh/ganglion/agent/internal/notifier"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
@@ -78,6 +79,7 @@ type meshMember struct {
 
 	leader   *leader.Leader
 	notifier *notifier.Notifier
+	control  *control.Control
 	api      *server.Server
 }
 
@@ -124,7 +126,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	}
 	opened.add(m.network.Close)
 
-	m.api = m.newAPIServer(m.host.buildLeaving(m))
+	m.buildAPI(m.host.buildLeaving(m))
 	if err := m.events.buildPublisher(m); err != nil {
 		return nil, err
 	}

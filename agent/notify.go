@@ -36,7 +36,7 @@ func (m *meshMember) newNotifier() *notifier.Notifier {
 // leader. It is also false just after an election, because every app looks degraded until the hosts have reported.
 func (m *meshMember) healthInput(ctx context.Context, state *state.State) (input troubles.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
-		input.Mesh, input.Hosts, input.Apps = m.api.MeshOverview(ctx, state)
+		input.Mesh, input.Hosts, input.Apps = m.control.MeshOverview(ctx, state)
 	}
 	return input, ok
 }

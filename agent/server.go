@@ -1,13 +1,23 @@
 package agent
 
 import (
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 )
 
-// newAPIServer builds the server of the API.
-func (m *meshMember) newAPIServer(host *hostInfo) *server.Server {
-	return server.New(server.Config{
+// buildAPI builds the operations of the API, and their server.
+func (m *meshMember) buildAPI(host *hostInfo) {
+	m.control = m.newControl(host)
+	m.api = server.New(server.Config{
+		Mesh: m.membership(), Control: m.control, Assignments: m.assignments, NoLeader: host.NoLeader,
+		Copies: m.copies.Manager, Outputs: m.driver.outputs, Data: m.data.Manager, Mirrors: m.data.Mirrors, Redact: m.secrets.cache.Redact,
+		Recorder: m.events.recorder, Stream: m.events.stream, Emit: m.events.emit, Logger: m.log,
+	})
+}
+
+func (m *meshMember) newControl(host *hostInfo) *control.Control {
+	return control.New(control.Config{
 		Mesh:        m.membership(),
 		Host:        host,
 		Notes:       m.warnings,
@@ -33,17 +43,12 @@ func (m *meshMember) newAPIServer(host *hostInfo) *server.Server {
 		Usage:     &m.copies.usage,
 		Traffic:   m.readIngressTraffic,
 		Sample:    m.sampleMetrics,
-		Outputs:   m.driver.outputs,
 		Data:      m.data.Manager,
-		Mirrors:   m.data.Mirrors,
 		Artifacts: m.packages.artifacts,
 		Packages:  m.packages.manager,
 
 		Vault:    m.secrets.vault,
-		Redact:   m.secrets.cache.Redact,
 		Recorder: m.events.recorder,
-		Stream:   m.events.stream,
-		Emit:     m.events.emit,
 		Logger:   m.log,
 
 		CertificateLife: m.cfg.seams().CertificateLifetime(),

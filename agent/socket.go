@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/agent/internal/server"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -85,7 +86,7 @@ func (a *Agent) getVersion(*http.Request, []byte) (any, error) {
 // postInit creates a mesh with this host as its first voter, and a join token for the next host.
 func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	var req api.InitRequest
-	if err := server.Decode(body, &req); err != nil {
+	if err := control.Decode(body, &req); err != nil {
 		return nil, err
 	}
 	if req.Name == "" {
@@ -121,7 +122,7 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 // postJoin enrols this host.
 func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	var req api.JoinRequest
-	if err := server.Decode(body, &req); err != nil {
+	if err := control.Decode(body, &req); err != nil {
 		return nil, err
 	}
 	if a.clone != nil {
@@ -196,7 +197,7 @@ func (m *meshMember) createFirstJoinToken(ctx context.Context) (api.Token, error
 	if node == nil {
 		return api.Token{}, &consensus.NotLeaderError{}
 	}
-	made, put, err := server.NewToken(node.State(), api.TokenRequest{}, time.Now())
+	made, put, err := control.NewToken(node.State(), api.TokenRequest{}, time.Now())
 	if err != nil {
 		return made, err
 	}

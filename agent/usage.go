@@ -9,7 +9,7 @@ import (
 // usageMeter measures this host's copies on request.
 type usageMeter struct{ meter senses.Meter }
 
-// Measure implements server.ResourceUsageMeter.
+// Measure implements control.ResourceUsageMeter.
 func (u *usageMeter) Measure(reports []copies.CopyReport) []api.CopyUsage {
 	list := make([]senses.Instance, len(reports))
 	for i, r := range reports {

@@ -45,14 +45,17 @@ var excused = map[string][]string{
 func TestRandomTestsCoverEveryWritingRoute(t *testing.T) {
 	source, err := os.ReadFile("../../agent/internal/server/routes.go")
 	must(t, err)
+	security, err := os.ReadFile("../../SECURITY.md") // its generated table has the right of each route
+	must(t, err)
+	ofAgents := strings.Join(regexp.MustCompile(`(?m)^\| agent \|.*`).FindAllString(string(security), -1), "")
 	listed := slices.Concat(slices.Collect(maps.Values(excused))...)
 	for _, op := range operations {
 		listed = append(listed, op.routes...)
 	}
-	for _, m := range regexp.MustCompile(`HandleFunc\("([^"]+)", (\w+)`).FindAllStringSubmatch(string(source), -1) {
+	for _, m := range regexp.MustCompile(`HandleFunc\("([^"]+)"`).FindAllStringSubmatch(string(source), -1) {
 		if i := slices.Index(listed, m[1]); i >= 0 {
 			listed = slices.Delete(listed, i, i+1)
-		} else if !strings.HasPrefix(m[1], "GET ") && m[2] != "asAgent" {
+		} else if !strings.HasPrefix(m[1], "GET ") && !strings.Contains(ofAgents, "`"+m[1]+"`") {
 			t.Errorf("no history draws %s; add it to operations, or to excused with a reason", m[1])
 		}
 	}

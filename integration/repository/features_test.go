@@ -10,7 +10,7 @@ import (
 // A reader who knows the name of a feature finds its part of each layer under that name.
 func TestFilesOfAFeatureHaveOneNameInEachLayer(t *testing.T) {
 	const (
-		layers   = "intent consensus/state consensus/planner agent/internal/server client cmd/ganglion/internal/cli"
+		layers   = "intent consensus/state consensus/planner agent/internal/control agent/internal/rights agent/internal/server client cmd/ganglion/internal/cli"
 		features = `backups certificates dumps groups hosts images ingress jobs leases live mirrors mounts network packages proofs
 			quorum reflexes rollouts secrets senses tokens volumes workers`
 	)

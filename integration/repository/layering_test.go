@@ -2,8 +2,12 @@ package repository_test
 
 import (
 	"go/ast"
+	"go/parser"
+	"go/token"
 	"go/types"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +34,7 @@ var rules = []struct{ from, except, only, not, why string }{
 		from: "agent/ internal/", except: "agent", not: "agent agent/internal/leader agent/internal/reflexer agent/internal/server internal/network",
 		why: "only package agent knows the roles",
 	},
+	{from: "agent/ internal/", except: "agent agent/internal/server", not: "agent/internal/control", why: "only package agent knows the roles"},
 	{
 		from: "agent/ internal/", except: "internal/dashboard/ internal/load/ internal/login/",
 		not: "client internal/dashboard/ internal/login/ internal/packages/image/source", why: "an agent is no client, and asks no registry",
@@ -83,6 +88,55 @@ func TestLayeringRulesRejectForbiddenImports(t *testing.T) {
 		if refusal(dir, imported) == "" {
 			t.Errorf("%s may import %s", dir, imported)
 		}
+	}
+}
+
+// An operation knows nothing of its transport. In the server, only a route's handler and the transport above it see a request.
+func TestNoFunctionBelowTheHandlersTakesAnHTTPRequest(t *testing.T) {
+	const server, transport = "agent/internal/server/", "caller.go decode.go dispatch.go leaderless.go operators.go relay.go server.go"
+	all := sources(t)
+	for _, dir := range []string{"agent/internal/control", "agent/internal/rights"} {
+		for _, f := range all[dir] {
+			if slices.ContainsFunc(f.Imports, func(imp *ast.ImportSpec) bool { return imp.Path.Value == `"net/http"` }) {
+				t.Errorf("%s imports net/http", dir)
+			}
+		}
+	}
+
+	routes, handlers := text(t, server+"routes.go"), 0
+	files, _ := filepath.Glob(server + "*.go")
+	for _, name := range files {
+		if strings.HasSuffix(name, "_test.go") || within(filepath.Base(name), transport) {
+			continue
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, decl := range f.Decls {
+			for n := range ast.Preorder(decl) {
+				if field, ok := n.(*ast.Field); !ok || types.ExprString(field.Type) != "*http.Request" {
+					continue
+				}
+				if fn, ok := decl.(*ast.FuncDecl); !ok {
+					t.Errorf("%s: a type holds an *http.Request", name)
+				} else if handlers++; !regexp.MustCompile(`\b` + fn.Name.Name + `[(}]`).MatchString(routes) {
+					t.Errorf("%s: %s takes an *http.Request, and is the handler of no route; pass it the caller and typed values", name, fn.Name)
+				}
+			}
+		}
+	}
+	if handlers == 0 {
+		t.Error("found no handler")
+	}
+}
+
+// An operation that read the state past its transaction would not see the earlier operations of a batch.
+func TestOperationsReadTheStateThroughTheirTransaction(t *testing.T) {
+	files, _ := filepath.Glob("agent/internal/control/*.go")
+	files = slices.DeleteFunc(files, func(name string) bool { return !strings.Contains(text(t, name), ".LinearizableState(") })
+	if !slices.Equal(files, []string{"agent/internal/control/transaction.go"}) {
+		t.Errorf("these files read the state from Raft: %v", files)
 	}
 }
 

@@ -18,14 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
-// volumeFilesAPI copies files into and out of the volumes of copies.
-type volumeFilesAPI struct {
-	*outputAPI
-	data *volumes.Manager
-}
-
 // postCp forwards the streaming request of ganglion cp, and its response, to the host of the copy.
-func (a *volumeFilesAPI) postCp(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) postCp(w http.ResponseWriter, r *http.Request) {
 	a.relay(w, r, "reach the files of", "/v1/local/cp/", requireSingleCopy)
 }
 
@@ -44,7 +38,7 @@ func requireSingleCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why
 }
 
 // postLocalCp copies files into or out of a copy of this host; see api.CpStart.
-func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	defer abortBodyReadsOnCancel(r.Context(), w)()
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
@@ -59,7 +53,7 @@ func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	event := events.AppFilesCopied{Path: commandText([]string{cmp.Or(start.Fill, start.Path)}), Direction: "out of", By: requesterOf(r)}
+	event := events.AppFilesCopied{Path: commandText([]string{cmp.Or(start.Fill, start.Path)}), Direction: "out of", By: callerOf(r).Name()}
 	if start.Into {
 		event.Direction = "into"
 	}

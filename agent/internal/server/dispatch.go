@@ -5,8 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"strconv"
@@ -14,7 +16,10 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
@@ -31,44 +36,53 @@ const (
 	leaderRetryPerRequest = 2 * time.Millisecond
 )
 
-// dispatcher runs a handler on this host, or forwards its request to the leader.
+// dispatcher runs an operation on this host, or forwards its request to the leader.
 type dispatcher struct {
+	control     *control.Control
+	self        *mesh.Self
+	pool        *gossip.Pool
 	connections *mesh.HostConnections
 	raft        *mesh.LocalRaftServer
 	router      *mesh.Router
-	host        Host
+	assignments mesh.Assignments
+	noLeader    func() error
 	log         *slog.Logger
 
 	waiting atomic.Int64 // number of requests that are waiting in awaitLeader
 }
 
-// onThisHost adapts a handler for requests that any agent answers by itself.
-func (d *dispatcher) onThisHost(h handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		body, err := ReadBody(r)
-		if err != nil {
-			wire.WriteError(w, err)
-			return
-		}
-		v, err := h(r, body)
-		d.respond(w, r, v, err)
-	}
+// call decodes a request, and runs its operation on this host.
+func (d *dispatcher) call(op control.Bound, r *http.Request, body []byte) (any, error) {
+	return op.Call(r.Context(), d.control, callerOf(r), inputOf(r, body))
 }
 
-// atLeader adapts a handler that must run on the leader: other hosts forward the request. During an election the request
-// waits. A request that a leader has begun to execute is never repeated.
-func (d *dispatcher) atLeader(h handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+// onThisHost serves an operation that any agent answers by itself.
+func (d *dispatcher) onThisHost(op control.Bound) route {
+	return route{op.Permission, func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
 			wire.WriteError(w, err)
 			return
 		}
-		hops := forwardingHops(r)
+		v, err := d.call(op, r, body)
+		d.respond(w, r, v, err)
+	}}
+}
+
+// atLeader serves an operation that must run on the leader: other hosts forward the request. During an election the request
+// waits. A request that a leader has begun to execute is never repeated.
+func (d *dispatcher) atLeader(op control.Bound) route {
+	return route{op.Permission, func(w http.ResponseWriter, r *http.Request) {
+		body, err := ReadBody(r)
+		if err != nil {
+			wire.WriteError(w, err)
+			return
+		}
+		hops := callerOf(r).Hops
 		ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 		defer cancel()
 		for {
-			done, lostQuorum := d.tryLeader(w, r, body, hops, h)
+			done, lostQuorum := d.tryLeader(w, r, body, hops, op)
 			if done {
 				return
 			}
@@ -80,7 +94,7 @@ func (d *dispatcher) atLeader(h handler) http.HandlerFunc {
 				return
 			}
 		}
-	}
+	}}
 }
 
 // noLeaderError returns the error for a request that found no leader. If a Raft server has reported a lost quorum, the error
@@ -89,7 +103,7 @@ func (d *dispatcher) noLeaderError(lostQuorum *api.Quorum) error {
 	if lostQuorum != nil {
 		return lostQuorum.Refusal()
 	}
-	return d.host.NoLeader()
+	return d.noLeader()
 }
 
 // awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. The pause grows with the
@@ -102,12 +116,12 @@ func (d *dispatcher) awaitLeader(ctx context.Context) bool {
 
 // tryLeader makes one attempt to have the leader handle the request, and reports whether a response was written. The second
 // result is non-nil if some host has answered that the mesh has lost its quorum.
-func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, lostQuorum *api.Quorum) {
+func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, op control.Bound) (done bool, lostQuorum *api.Quorum) {
 	if node := d.raft.Node(); node != nil && node.Status().Leader {
 		if node.State().IsBootstrapping() {
 			return false, nil
 		}
-		v, err := h(r, body)
+		v, err := d.call(op, r, body)
 		var moved *consensus.NotLeaderError
 		if errors.As(err, &moved) {
 			return false, nil // nothing was proposed: look for the new leader
@@ -117,7 +131,7 @@ func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	}
 
 	if hops >= maxHops {
-		wire.WriteError(w, d.host.NoLeader())
+		wire.WriteError(w, d.noLeader())
 		return true, nil
 	}
 
@@ -151,16 +165,6 @@ func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		}
 	}
 	return false, lostQuorum
-}
-
-// forwardingHops returns how often agents have forwarded r.
-func forwardingHops(r *http.Request) int {
-	c, err := callerOf(r)
-	if err != nil || !c.peer.IsHost() {
-		return 0
-	}
-	hops, _ := strconv.Atoi(r.Header.Get(wire.HeaderHops))
-	return max(hops, 0)
 }
 
 // isRepeatable reports whether r is a read or has an idempotency key.
@@ -212,7 +216,7 @@ func (d *dispatcher) transportFor(r *http.Request) *http.Transport {
 // copyResponse copies another agent's response to w.
 func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	defer resp.Body.Close()
-	for _, k := range []string{"Content-Type", wire.HeaderHost, wire.HeaderLeaderless, headerCursor} {
+	for _, k := range []string{"Content-Type", wire.HeaderHost, wire.HeaderLeaderless, wire.HeaderCursor} {
 		if v := resp.Header.Get(k); v != "" {
 			w.Header().Set(k, v)
 		}
@@ -222,10 +226,6 @@ func copyResponse(w http.ResponseWriter, resp *http.Response) {
 }
 
 func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*http.Request, error) {
-	c, err := callerOf(r)
-	if err != nil {
-		return nil, err
-	}
 	u := *r.URL
 	u.Scheme, u.Host = "https", addr
 	req, err := http.NewRequestWithContext(r.Context(), r.Method, u.String(), bodyReaderOrNil(body))
@@ -233,23 +233,29 @@ func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*
 		return nil, err
 	}
 	req.Header.Set(wire.HeaderHops, strconv.Itoa(hops))
-	setCallerHeaders(req, r, c)
+	setCallerHeaders(req.Header, callerOf(r))
 	if id := r.Header.Get(wire.HeaderRequest); id != "" {
 		req.Header.Set(wire.HeaderRequest, id)
 	}
 	return req, nil
 }
 
+// withHeader is a response that has headers besides its JSON value.
+type withHeader struct {
+	value  any
+	header http.Header
+}
+
 // respond sends v or err.
 func (d *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err error) {
-	switch {
-	case err == nil && v == nil:
+	if h, ok := v.(withHeader); ok && err == nil {
+		maps.Copy(w.Header(), h.header)
+		v = h.value
+	}
+	switch _, empty := v.(control.None); {
+	case err == nil && empty:
 		w.WriteHeader(http.StatusNoContent)
 	case err == nil:
-		if c, ok := v.(longPollResponse); ok {
-			w.Header().Set(headerCursor, c.cursor)
-			v = c.value
-		}
 		wire.WriteJSON(w, http.StatusOK, v)
 	default:
 		err = preferDeniedError(r, mesh.APIError(err))
@@ -279,4 +285,36 @@ func bodyReaderOrNil(b []byte) io.Reader {
 		return nil
 	}
 	return bytes.NewReader(b)
+}
+
+// onHostInPath serves an operation on the host that the path names, and forwards the request if that is another host.
+func (d *dispatcher) onHostInPath(op control.Bound) route {
+	return route{op.Permission, func(w http.ResponseWriter, r *http.Request) {
+		if r.PathValue("host") == d.self.Name {
+			d.onThisHost(op).serve(w, r)
+		} else if err := d.forwardToHost(w, r, r.PathValue("host")); err != nil {
+			wire.WriteError(w, err)
+		}
+	}}
+}
+
+func (d *dispatcher) forwardToHost(w http.ResponseWriter, r *http.Request, name string) error {
+	m, known := mesh.ByName(d.pool.Members())[name]
+	switch {
+	case callerOf(r).Hops > 0:
+		return api.Errorf(api.CodeRejected, "ask host %s: host %s has its address now", clip.Text(name), d.self.Name)
+	case !known:
+		return api.Errorf(api.CodeNotFound, "find host %q: gossip does not know it (ganglion hosts)", clip.Text(name))
+	}
+
+	req, err := newForwardedRequest(r, nil, m.Tags[mesh.TagMesh], 1)
+	if err != nil {
+		return err
+	}
+	resp, err := d.connections.TransportFor(m).RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("ask host %s: %w", name, err)
+	}
+	copyResponse(w, resp)
+	return nil
 }

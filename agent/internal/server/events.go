@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -90,9 +91,9 @@ func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	}
 
 	w.Header().Set(wire.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
-	out, rights := newLineWriter(w), rightsOf(r)
+	out, has := newLineWriter(w), callerOf(r).Rights()
 	yield := func(e events.Event) bool {
-		return !q.filter.Match(e) || !maySeeEvent(rights, e) || out.putJSON(e)
+		return !q.filter.Match(e) || !rights.MaySeeEvent(has, e) || out.putJSON(e)
 	}
 	if q.follow {
 		err = a.recorder.Follow(r.Context(), from, yield)
@@ -114,7 +115,7 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if q.follow {
-		a.followEvents(r, q, newLineWriter(w))
+		a.followEvents(r.Context(), callerOf(r), r.URL.Query(), q, newLineWriter(w))
 		return
 	}
 
@@ -149,8 +150,8 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		reading.Go(func() { src.readStream(ctx, a, q, answers) })
 	}
 
-	out, rights := newLineWriter(w), rightsOf(r)
-	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(rights, e) || out.putJSON(e) }) {
+	out, has := newLineWriter(w), callerOf(r).Rights()
+	if mergeEvents(sources, func(e events.Event) bool { return !rights.MaySeeEvent(has, e) || out.putJSON(e) }) {
 		for _, src := range sources {
 			if src.broken {
 				w.Header().Add(http.TrailerPrefix+wire.HeaderMissing, src.host)
@@ -211,7 +212,7 @@ func (src *eventSource) read(ctx context.Context, client *wire.Client, q url.Val
 		}
 	}, func(line []byte) bool {
 		e, err := events.Parse(line)
-		if err != nil || !memberMaySendEvent(src.member, e) {
+		if err != nil || !rights.MemberMaySendEvent(src.member, e) {
 			return true
 		}
 		select {
@@ -265,13 +266,13 @@ func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
 }
 
 // followEvents streams the new events of every host, also of hosts that join later, until the client disconnects.
-func (a *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWriter) {
-	ctx, cancel := context.WithCancel(r.Context())
+func (a *eventsAPI) followEvents(ctx context.Context, caller rights.Caller, query url.Values, asked eventQuery, out *lineWriter) {
+	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	yield := func(line []byte) bool {
-		if maySeeEventLine(rightsOf(r), line) && !out.put(line) {
+		if rights.MaySeeEventLine(caller.Rights(), line) && !out.put(line) {
 			cancel()
 			return false
 		}
@@ -285,8 +286,8 @@ func (a *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 	}
 	// Hosts that are known now get the client's own query. By default that means "from your next event", which does not
 	// depend on their clocks.
-	q := r.URL.Query()
-	sinceAsked := func() url.Values { return queryWith(r.URL.Query(), "since", time.Since(from).String()) }
+	q := query
+	sinceAsked := func() url.Values { return queryWith(query, "since", time.Since(from).String()) }
 
 	for {
 		changed := a.pool.Changed()
@@ -331,7 +332,7 @@ func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 			if err == nil {
 				q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
 			}
-			return !memberMaySendEvent(m, e) || yield(slices.Clone(line))
+			return !rights.MemberMaySendEvent(m, e) || yield(slices.Clone(line))
 		})
 		if err != nil && ctx.Err() == nil {
 			a.log.Debug("follow events", "host", host.Name, "error", err)

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -11,6 +10,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -30,12 +31,12 @@ const (
 
 // getEventCauseChain explains the state of an app, copy or host from the events of all hosts. It needs neither a leader nor NATS.
 // The JetStream stream, if there is one, supplies the events of hosts that do not answer.
-func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
-	name := r.PathValue("name")
+func (a *eventsAPI) getEventCauseChain(ctx context.Context, _ *control.Control, caller rights.Caller, in control.Input) (any, error) {
+	name := in.Param("name")
 	if err := syntax.CheckName(name); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "why: %v", err)
 	}
-	n, err := copyNumber(r)
+	n, err := copyNumber(in)
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +51,12 @@ func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 
 	q := eventlog.NewInquiry(about...)
 	missing := map[string]bool{}
-	for _, host := range a.awaitGossipMembers(r.Context()) {
+	for _, host := range a.awaitGossipMembers(ctx) {
 		missing[host] = true
 	}
-	askStream := a.streamQueryFunc(r.Context(), q, missing)
+	askStream := a.streamQueryFunc(ctx, q, missing)
 	inquire := func(ask url.Values) {
-		a.queryHosts(r.Context(), q, ask, missing)
+		a.queryHosts(ctx, q, ask, missing)
 		askStream(ask)
 	}
 
@@ -73,7 +74,7 @@ func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 			inquire(url.Values{"id": some})
 		}
 	}
-	return api.Why{Events: visibleCauses(r, q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
+	return api.Why{Events: caller.VisibleCauses(q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
 }
 
 // queryHosts runs an event search on all hosts in parallel, and adds the results to q. It skips the hosts in the set
@@ -98,7 +99,7 @@ func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query u
 				unreachable[m.Name] = true
 			}
 			for _, e := range heard {
-				if memberMaySendEvent(m, e) {
+				if rights.MemberMaySendEvent(m, e) {
 					q.Hear(e)
 				}
 			}
@@ -108,8 +109,8 @@ func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query u
 }
 
 // getLocalEventSearch returns this host's last events about the subjects in ?about=, and the events with the ids in ?id=.
-func (a *eventsAPI) getLocalEventSearch(r *http.Request, _ []byte) (any, error) {
-	ask := r.URL.Query()
+func (a *eventsAPI) getLocalEventSearch(_ context.Context, _ *control.Control, _ rights.Caller, in control.Input) (any, error) {
+	ask := in.Query
 	if n := len(ask["about"]) + len(ask["id"]); n == 0 || n > maxWhyAsked {
 		return nil, api.Errorf(api.CodeInvalid, "why: %d subjects and ids: want 1 to %d", n, maxWhyAsked)
 	}

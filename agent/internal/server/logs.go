@@ -19,9 +19,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -31,12 +33,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
 
-// outputAPI streams the output of copies, and of commands that users run beside them.
+// outputAPI streams the output of copies, and of commands that users run beside them, and the files of copies and backups.
 type outputAPI struct {
+	control     *control.Control
 	self        *mesh.Self
 	pool        *gossip.Pool
 	connections *mesh.HostConnections
 	copies      Copies
+	data        *volumes.Manager
 	outputs     *output.Store
 	redact      func(app, text string) string
 	emit        func(eventlog.Draft)
@@ -144,14 +148,17 @@ const locateEvery = time.Second
 // getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that have
 // some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
 func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
-	if _, err := logOptions(r.URL.Query()); err != nil {
+	ctx, q := r.Context(), r.URL.Query()
+	_, badOption := logOptions(q)
+	of, badCopy := appCopies(inputOf(r, nil))
+	if err := cmp.Or(badOption, badCopy); err != nil {
 		wire.WriteError(w, err)
 		return
 	}
-	copies, cursor, err := a.locateCopies(r, "")
+	copies, cursor, err := a.locateCopies(ctx, of, "")
 	var places []topology.CopyStatus
 	if err == nil {
-		places, err = a.logSourcesOf(r, copies)
+		places, err = a.logSourcesOf(ctx, of, q.Get("host"), copies)
 	}
 	if err != nil {
 		wire.WriteError(w, err)
@@ -159,23 +166,22 @@ func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	}
 
 	out := newLineWriter(w)
-	past := a.pastLogs(r, places)
+	past := a.pastLogs(q, places)
 	out.replay = true
-	next, connected := past.write(r.Context(), out)
+	next, connected := past.write(ctx, out)
 	if out.flushAndStopBuffering() && past.follow && connected {
-		a.followLogs(r, copies, cursor, next, out)
+		a.followLogs(ctx, of, q, copies, cursor, next, out)
 	}
 }
 
 // logSourcesOf returns the pairs of copy and host whose past output a request wants.
-func (a *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
-	app := r.PathValue("app")
-	n, _ := copyNumber(r) // locateCopies has already validated the copy number
-	places := a.withFormerLogHosts(r.Context(), app, n, copies)
+func (a *outputAPI) logSourcesOf(ctx context.Context, of control.AppCopies, host string, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
+	app, n := of.App, of.N
+	places := a.withFormerLogHosts(ctx, app, n, copies)
 	if n != nil && len(places) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
 	}
-	if host := r.URL.Query().Get("host"); host != "" {
+	if host != "" {
 		places = slices.DeleteFunc(places, func(c topology.CopyStatus) bool { return c.Host != host })
 	}
 	return places, nil
@@ -183,8 +189,10 @@ func (a *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) 
 
 // followLogs streams the new output of an app's copies, and follows copies that move. next holds the positions up to
 // which past output was sent.
-func (a *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter) {
-	ctx, cancel := context.WithCancel(r.Context())
+func (a *outputAPI) followLogs(
+	ctx context.Context, of control.AppCopies, asked url.Values, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter,
+) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -196,7 +204,7 @@ func (a *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 				continue // it has no host yet, or is already being read on this host
 			}
 			known[place] = true
-			q := logQueryForCopy(r.URL.Query(), c)
+			q := logQueryForCopy(asked, c)
 			if at := next[place]; at != "" {
 				q = queryWith(q, "after", at)
 			}
@@ -211,7 +219,7 @@ func (a *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 		if !sleep.For(ctx, wait) {
 			return
 		}
-		if now, next, err := a.locateCopies(r, cursor); err == nil {
+		if now, next, err := a.locateCopies(ctx, of, cursor); err == nil {
 			copies, cursor = now, next
 		}
 	}
@@ -255,29 +263,24 @@ const locateTimeout = 6 * time.Second
 // locateCopies asks the leader for the copies that a request names, and returns the status cursor of the answer. If
 // after is set, it waits for a change since that cursor, and fails on timeout. Without a leader the reachable hosts
 // answer, and the cursor is empty.
-func (a *outputAPI) locateCopies(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
-	n, err := copyNumber(r)
-	if err != nil {
-		return nil, "", err
-	}
-
+func (a *outputAPI) locateCopies(ctx context.Context, of control.AppCopies, after string) (copies []topology.CopyStatus, cursor string, err error) {
 	var st topology.AppStatus
-	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
+	asking, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
-	app := r.PathValue("app")
+	app, n := of.App, of.N
 	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, a.connections.Client(a.self.Addr())
 	if after != "" {
 		query = url.Values{"app": {app}, "after": {after}}
 	}
-	head, err := self.GetWithHeader(ctx, "/v1/status", query, &st)
-	if err != nil && after == "" && ctx.Err() != nil {
-		head, err = self.GetWithHeader(r.Context(), "/v1/status", queryWith(query, "stale", api.StaleNow), &st)
+	head, err := self.GetWithHeader(asking, "/v1/status", query, &st)
+	if err != nil && after == "" && asking.Err() != nil {
+		head, err = self.GetWithHeader(ctx, "/v1/status", queryWith(query, "stale", api.StaleNow), &st)
 	}
 	if err != nil {
 		return nil, "", err
 	}
 
-	cursor = head.Get(headerCursor)
+	cursor = head.Get(wire.HeaderCursor)
 	if n == nil {
 		return st.Copies, cursor, nil
 	}

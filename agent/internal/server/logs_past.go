@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -41,8 +43,8 @@ func (p *pastLogs) add(c topology.CopyStatus, read func(ctx context.Context, yie
 }
 
 // pastLogs prepares to read the past output of copies from their hosts.
-func (a *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pastLogs {
-	q := r.URL.Query()
+func (a *outputAPI) pastLogs(asked url.Values, copies []topology.CopyStatus) *pastLogs {
+	q := maps.Clone(asked)
 	p := newPastLogs(q)
 	q.Del("follow")
 	for _, c := range copies {
@@ -183,4 +185,14 @@ func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) 
 		}
 	}
 	return true
+}
+
+// streamOutput streams a copy's log from its host. It calls onStart when the response begins, and onLine for each line. A
+// timeout or cancellation is turned into a readable "host gives no answer" error.
+func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus, q url.Values, onStart func(), onLine func([]byte) bool) error {
+	err := host.StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { onStart() }, onLine)
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("read output: host %s gives no answer (ganglion hosts)", c.Host)
+	}
+	return err
 }

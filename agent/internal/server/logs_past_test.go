@@ -5,14 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // The output of copies is merged by time, and tail applies to all copies together. A host that
@@ -66,6 +70,19 @@ func TestPastLogsOfAllCopies(t *testing.T) {
 		}
 		if s := strings.Join(got, " "); s != want || !there || next["web/0 h1"] != "2" {
 			t.Errorf("%q: %s, want %s; next %v, there %v", query, s, want, next, there)
+		}
+	}
+}
+
+// The request and the dial each have a timeout, and either may end first.
+func TestLogsErrorForAnUnreachableHostSuggestsRunningGanglionHosts(t *testing.T) {
+	for _, cause := range []error{context.Canceled, context.DeadlineExceeded, syscall.EHOSTUNREACH} {
+		off := wire.New("https://h3:7947", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: cause}
+		}}, "h3:7947")
+		err := streamOutput(t.Context(), off, topology.CopyStatus{ID: "db/0", Host: "h3"}, nil, func() {}, func([]byte) bool { return true })
+		if err == nil || !strings.HasSuffix(err.Error(), "(ganglion hosts)") {
+			t.Errorf("after %v: %v", cause, err)
 		}
 	}
 }

@@ -13,10 +13,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
-	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
@@ -35,20 +33,9 @@ type runsQuery struct {
 	last int
 }
 
-func parseRunsQuery(r *http.Request) (q runsQuery, err error) {
-	q = runsQuery{app: r.PathValue("app"), last: defaultRuns}
-	if text := r.URL.Query().Get("last"); text != "" {
-		if q.last, err = strconv.Atoi(text); err != nil || q.last < 1 || q.last > maxRuns {
-			return q, api.Errorf(api.CodeInvalid, "last %q: want a number of runs from 1 to %d", clip.Text(text), maxRuns)
-		}
-	}
-	q.copy, err = copyNumber(r)
-	return q, err
-}
-
 // getLocalRuns lists the runs whose output this host has, also those of copies that have moved away.
 func (a *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
-	q, err := parseRunsQuery(r)
+	q, err := parseRunsQuery(inputOf(r, nil))
 	if err != nil {
 		wire.WriteError(w, err)
 		return
@@ -91,7 +78,7 @@ func newestFirst(list []api.Run) []api.Run {
 // getRuns lists the recent runs of an app's copies, collected from all hosts. For a job, the result recorded in Raft fills
 // in for a host that has lost its record. It works without a leader.
 func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
-	q, err := parseRunsQuery(r)
+	q, err := parseRunsQuery(inputOf(r, nil))
 	if err != nil {
 		wire.WriteError(w, err)
 		return
@@ -100,7 +87,7 @@ func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	var st topology.AppStatus
 	var asking sync.WaitGroup
 	asking.Go(func() {
-		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), control.AskHostsTimeout)
 		defer cancel()
 		// on an error, only the runs that the hosts report are listed
 		_ = a.connections.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st)
@@ -162,7 +149,7 @@ func (a *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	if q.copy != nil {
 		query.Set("copy", strconv.Itoa(*q.copy))
 	}
-	lists, missing := askHosts[[]api.Run](ctx, a.pool, a.connections, "/v1/local/runs/"+url.PathEscape(q.app), query)
+	lists, missing := control.AskHosts[[]api.Run](ctx, a.pool, a.connections, "/v1/local/runs/"+url.PathEscape(q.app), query)
 	all = []api.Run{}
 	for host, list := range lists {
 		all = append(all, slices.DeleteFunc(list, func(run api.Run) bool { return run.Host != host || !strings.HasPrefix(run.Copy, q.app+"/") })...)
@@ -185,41 +172,4 @@ func (a *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, 
 		}
 	}
 	return append(former, copies...)
-}
-
-// askHostsTimeout is how long askHosts waits for the answers of all hosts.
-const askHostsTimeout = 3 * time.Second
-
-// askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the names of the
-// members that gave none.
-func askHosts[T any](
-	ctx context.Context, pool *gossip.Pool, connections *mesh.HostConnections, path string, query url.Values,
-) (answers map[string]T, missing []string) {
-	ctx, cancel := context.WithTimeout(ctx, askHostsTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	answers = map[string]T{}
-	members := pool.Members()
-	for _, m := range members {
-		if m.Status != gossip.StatusAlive || m.Tags[mesh.TagMesh] == "" {
-			continue
-		}
-		asking.Go(func() {
-			var answer T
-			if connections.ClientForMember(m).Get(ctx, path, query, &answer) == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				answers[m.Name] = answer
-			}
-		})
-	}
-	asking.Wait()
-
-	for _, m := range members {
-		if _, ok := answers[m.Name]; !ok && m.Status != gossip.StatusLeft {
-			missing = append(missing, m.Name)
-		}
-	}
-	return answers, missing
 }

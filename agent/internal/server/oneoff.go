@@ -8,8 +8,6 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
@@ -17,43 +15,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
-
-// postOneOff reserves a host for a one-off command of an app. The client then sends the command to that host in a second
-// request. The host releases the reservation afterwards, or if that request never comes.
-func (aa *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
-	n, err := copyNumber(r)
-	if err != nil {
-		return nil, err
-	}
-	st, obs, err := aa.view.observedState(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	app, ok := st.App(r.PathValue("app"))
-	if !ok {
-		return nil, api.Errorf(api.CodeNotFound, "no app %q in mesh %s (ganglion status)", clip.Text(r.PathValue("app")), st.MeshName())
-	}
-	o, why := planner.PlaceOneOff(st, obs, app, n)
-	if why != "" {
-		return nil, api.Errorf(api.CodeRejected, "%s", why)
-	}
-	res, err := commit(r, aa.raft, state.Command{BeginOneOff: new(o)})
-	o.ID = res.Revision
-	return o, err
-}
-
-// postEndOneOff records that a one-off command on the calling host has ended.
-func (aa *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
-	var req state.EndOneOff
-	if err := decodeFromAgent(body, &req); err != nil {
-		return nil, err
-	}
-	if _, err := aa.access.requireHost(r, req.Host, "end a one-off"); err != nil {
-		return nil, err
-	}
-	res, err := commit(r, aa.raft, state.Command{EndOneOff: &req})
-	return api.ApplyResponse{Revision: res.Revision}, err
-}
 
 // postRunOneOff forwards the streaming request of a one-off command, and its response, to the host that runs it.
 func (a *outputAPI) postRunOneOff(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +41,7 @@ func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 
 	o := copies.OneOff{ID: id, App: r.PathValue("app"), Env: start.Env, User: start.User, Entrypoint: start.Entrypoint}
 	o.Begins = func(owner workload.CopyID) {
-		command, by := start.Command, requesterOf(r)
+		command, by := start.Command, callerOf(r).Name()
 		if start.Entrypoint != nil {
 			command = append([]string{*start.Entrypoint}, command...)
 		}

@@ -2,11 +2,12 @@ package server
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -28,14 +29,14 @@ type responsePacer struct {
 	turn    chan struct{} // capacity 1; a lock that lets the delayed answers through one at a time
 }
 
-// withPacing wraps a handler so that bursts of its responses are spread out while the CPU is busy. Each wrapped handler has
+// withPacing wraps an operation so that bursts of its responses are spread out while the CPU is busy. Each wrapped operation has
 // a separate rate limit.
-func withPacing(h handler, backlog func() int) handler {
+func withPacing(op control.Bound, backlog func() int) control.Bound {
 	p := &responsePacer{backlog: backlog, free: rate.NewLimiter(maxUnpaced, maxUnpaced), turn: make(chan struct{}, 1)}
-	return func(r *http.Request, body []byte) (any, error) {
-		defer p.await(r.Context())
-		return h(r, body)
-	}
+	return control.Bound{Permission: op.Permission, Call: func(ctx context.Context, ctl *control.Control, caller rights.Caller, in control.Input) (any, error) {
+		defer p.await(ctx)
+		return op.Call(ctx, ctl, caller, in)
+	}}
 }
 
 // await returns when an answer may be sent, or ctx has ended.

@@ -1,22 +1,27 @@
 package server
 
 import (
-	"net/http"
-	"net/http/httptest"
+	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 )
 
 func TestResponsesArePacedOnABusyAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var backlog, answered atomic.Int64
-		read := withPacing(func(*http.Request, []byte) (any, error) { return "table", nil }, func() int { return int(backlog.Load()) })
+		table := control.Bound{Call: func(context.Context, *control.Control, rights.Caller, control.Input) (any, error) {
+			return "table", nil
+		}}
+		read := withPacing(table, func() int { return int(backlog.Load()) })
 		backlog.Store(1000)
 		for range 5000 {
 			go func() {
-				if v, err := read(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), nil); v == "table" && err == nil {
+				if v, err := read.Call(t.Context(), nil, rights.Caller{}, control.Input{}); v == "table" && err == nil {
 					answered.Add(1)
 				}
 			}()

@@ -1,275 +1,214 @@
 package server
 
 import (
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 )
 
-func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *leaderView) *liveProgramsAPI {
-	live := &liveProgramsAPI{raft: cfg.Mesh.Raft, view: view, runner: cfg.Programs}
-	s.mux.HandleFunc("GET /v1/live", readAny, dispatch.atLeader(live.getPrograms))
-	s.mux.HandleFunc("GET /v1/live/{set}", readAny, dispatch.atLeader(live.getProgram))
-	s.mux.HandleFunc("POST /v1/live/{set}", writeAny, dispatch.atLeader(live.postProgram))
-	s.mux.HandleFunc("DELETE /v1/live/{set}", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramDelete)))
-	s.mux.HandleFunc("POST /v1/live/{set}/pause", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramPause)))
-	s.mux.HandleFunc("POST /v1/live/{set}/resume", writeAny, dispatch.atLeader(live.operationHandler(state.ProgramResume)))
-	s.mux.HandleFunc("POST /v1/live/{set}/approve", writeAny, dispatch.atLeader(live.postApprovePendingChange))
-	s.mux.HandleFunc("GET /v1/live/{set}/runs/{run}", readAny, dispatch.atLeader(live.getRun))
-	s.mux.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", readAny, dispatch.atLeader(live.postReplayRecordedRun))
-	s.mux.HandleFunc("POST /v1/live-plan", readAny, dispatch.atLeader(live.postPlan))
-	s.mux.HandleFunc("POST /v1/measure", readAny, dispatch.atLeader(live.postCollectMetrics))
-	return live
+func (s *Server) addLiveProgramRoutes() {
+	s.HandleFunc("GET /v1/live", s.atLeader(control.ListPrograms.Bind(noInput)))
+	s.HandleFunc("GET /v1/live/{set}", s.atLeader(control.GetProgram.Bind(pathName)))
+	s.HandleFunc("POST /v1/live/{set}", s.atLeader(control.PutProgram.Bind(nameAndBody)))
+	s.HandleFunc("DELETE /v1/live/{set}", s.atLeader(control.SetProgram.Bind(programOp(state.ProgramDelete))))
+	s.HandleFunc("POST /v1/live/{set}/pause", s.atLeader(control.SetProgram.Bind(programOp(state.ProgramPause))))
+	s.HandleFunc("POST /v1/live/{set}/resume", s.atLeader(control.SetProgram.Bind(programOp(state.ProgramResume))))
+	s.HandleFunc("POST /v1/live/{set}/approve", s.atLeader(control.ApproveProgramChange.Bind(nameAndBody)))
+	s.HandleFunc("GET /v1/live/{set}/runs/{run}", s.atLeader(control.GetProgramRun.Bind(programRun)))
+	s.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", s.atLeader(control.ReplayProgramRun.Bind(programRun)))
+	s.HandleFunc("POST /v1/live-plan", s.atLeader(control.PlanProgram.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/measure", s.atLeader(control.CollectMetrics.Bind(jsonBody)))
 }
 
-func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
-	trials := &trialsAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, reflexes: cfg.Reflexes}
-	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg), trials: trials}
-	s.mux.HandleFunc("POST /v1/apply", writeAny, dispatch.atLeader(apps.postApply))
-	s.mux.HandleFunc("POST /v1/batch", writeAny, dispatch.atLeader(apps.postBatch))
-	s.mux.HandleFunc("POST /v1/plan", readAny, dispatch.atLeader(apps.postPlan))
-	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.atLeaderOrStale(apps.getIntents, s.stale.getIntents))
-	s.mux.HandleFunc("GET /v1/sets", readAny, s.stale.atLeaderOrStale(apps.getAppSets, s.stale.getAppSets))
-	s.mux.HandleFunc("DELETE /v1/apps/{app}", writeApp, dispatch.atLeader(apps.deleteApp))
-	s.mux.HandleFunc("DELETE /v1/ingress", writeMesh, dispatch.atLeader(apps.deleteIngress))
-	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, dispatch.atLeader(apps.getHistory))
-	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, dispatch.atLeader(apps.postRollback))
-	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, dispatch.atLeader(apps.postMove))
-	s.mux.HandleFunc("POST /v1/apps/{app}/recover", writeApp, dispatch.atLeader(apps.postRecover))
-	s.mux.HandleFunc("POST /v1/apps/{app}/backup", writeApp, dispatch.atLeader(apps.postBackup))
-	s.mux.HandleFunc("POST /v1/apps/{app}/verify", writeApp, dispatch.atLeader(apps.postVerifyBackup))
-	s.mux.HandleFunc("POST /v1/one-offs/{app}", execApp, dispatch.atLeader(apps.postOneOff))
-	s.mux.HandleFunc("POST /v1/secret-rollout", writeMesh, dispatch.atLeader(apps.postSecretRollout))
-	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, dispatch.atLeader(apps.postScale))
-	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, dispatch.atLeader(apps.postAppAction))
+func (s *Server) addAppRoutes() {
+	s.HandleFunc("POST /v1/apply", s.atLeader(control.Apply.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/batch", s.atLeader(control.Batch.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/plan", s.atLeader(control.Plan.Bind(jsonBody)))
+	s.HandleFunc("GET /v1/intents", s.atLeaderOrStale(control.GetIntents.Bind(intentsQuery), control.GetStaleIntents.Bind(intentsQuery)))
+	s.HandleFunc("GET /v1/sets", s.atLeaderOrStale(control.GetSets.Bind(queryFlag("able")), control.GetStaleSets.Bind(noInput)))
+	s.HandleFunc("DELETE /v1/apps/{app}", s.atLeader(control.DeleteApp.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/ingress", s.atLeader(control.DeleteIngress.Bind(noInput)))
+	s.HandleFunc("GET /v1/apps/{app}/history", s.atLeader(control.GetHistory.Bind(pathName)))
+	s.HandleFunc("POST /v1/apps/{app}/rollback", s.atLeader(control.Rollback.Bind(nameAndBody)))
+	s.HandleFunc("POST /v1/apps/{app}/move", s.atLeader(control.MoveCopy.Bind(copiesAndBody)))
+	s.HandleFunc("POST /v1/apps/{app}/recover", s.atLeader(control.RecoverCopy.Bind(copiesAndBody)))
+	s.HandleFunc("POST /v1/apps/{app}/backup", s.atLeader(control.BackUpCopies.Bind(appCopies)))
+	s.HandleFunc("POST /v1/apps/{app}/verify", s.atLeader(control.VerifyBackups.Bind(appCopies)))
+	s.HandleFunc("POST /v1/one-offs/{app}", s.atLeader(control.BeginOneOff.Bind(appCopies)))
+	s.HandleFunc("POST /v1/secret-rollout", s.atLeader(control.RollOutSecrets.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/apps/{app}/scale", s.atLeader(control.Scale.Bind(nameAndBody)))
+	s.HandleFunc("POST /v1/apps/{app}/{verb}", s.atLeader(control.ActOnApp.Bind(appAction)))
 
-	kept := &keptDataAPI{view: view, connections: cfg.Mesh.Links, data: cfg.Data}
-	s.mux.HandleFunc("GET /v1/kept", readAny, dispatch.atLeader(kept.getKeptData))
-	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteKeptData))
-	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalKeptData))
+	s.HandleFunc("GET /v1/kept", s.atLeader(control.ListKeptData.Bind(noInput)))
+	s.HandleFunc("DELETE /v1/kept/{id}", s.atLeader(control.DeleteKeptData.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/local/kept/{id}", s.onThisHost(control.DeleteLocalKeptData.Bind(pathName)))
 
-	status := &statusAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft,
-		leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault,
-	}
-	s.status = status
-	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.atLeaderOrStale(status.getStatus, s.stale.getStatus))
-	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, dispatch.atLeader(status.getEndpoints))
+	s.HandleFunc("GET /v1/status", s.atLeaderOrStale(status(control.GetStatus), status(control.GetStaleStatus)))
+	s.HandleFunc("GET /v1/endpoints/{app}", s.atLeader(control.ListEndpoints.Bind(endpointsQuery)))
 
-	rules := &reflexesAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reflexes: cfg.Reflexes}
-	s.mux.HandleFunc("GET /v1/reflexes", readAny, dispatch.atLeader(rules.getReflexRules))
-	s.mux.HandleFunc("POST /v1/reflexes/try", readMesh, dispatch.atLeader(trials.postTrial))
-	s.mux.HandleFunc("POST /v1/local/reflexes/try", asAgent, dispatch.onThisHost(trials.postLocalTrial))
-	s.mux.HandleFunc("DELETE /v1/reflexes/{name}", writeMesh, dispatch.atLeader(rules.deleteReflex))
-	s.mux.HandleFunc("DELETE /v1/senses/{name}", writeMesh, dispatch.atLeader(rules.deleteSenseDeclaration))
-	s.mux.HandleFunc("GET /v1/local/reflexes", readAny, dispatch.onThisHost(rules.getLocalReflexes))
-	s.mux.HandleFunc("GET /v1/local/reflexes/vars", readMesh, dispatch.onThisHost(rules.getLocalRuleVariables))
-	s.mux.HandleFunc("POST /v1/local/reflexes/mute", atSocket, dispatch.onThisHost(rules.postMute))
-	s.mux.HandleFunc("POST /v1/local/reflexes/reset", atSocket, dispatch.onThisHost(rules.postReset))
+	s.HandleFunc("GET /v1/reflexes", s.atLeader(control.ListReflexes.Bind(noInput)))
+	s.HandleFunc("POST /v1/reflexes/try", s.atLeader(control.TryReflexes.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/local/reflexes/try", s.onThisHost(control.TryLocalReflexes.Bind(agentBody)))
+	s.HandleFunc("DELETE /v1/reflexes/{name}", s.atLeader(control.DeleteReflex.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/senses/{name}", s.atLeader(control.DeleteSense.Bind(pathName)))
+	s.HandleFunc("GET /v1/local/reflexes", s.onThisHost(control.ListLocalReflexes.Bind(queryText("name"))))
+	s.HandleFunc("GET /v1/local/reflexes/vars", s.onThisHost(control.ListReflexVariables.Bind(noInput)))
+	s.HandleFunc("POST /v1/local/reflexes/mute", s.onThisHost(control.MuteReflexes.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/local/reflexes/reset", s.onThisHost(control.ResetReflex.Bind(jsonBody)))
 }
 
-func (s *Server) addBackupTargetRoutes(cfg *Config, dispatch *dispatcher) {
-	targets := &backupTargetsAPI{raft: cfg.Mesh.Raft, backups: cfg.Backups}
-	s.mux.HandleFunc("GET /v1/backups", readAny, dispatch.atLeader(targets.getBackups))
-	s.mux.HandleFunc("POST /v1/backup-targets/{name}/check", writeMesh, dispatch.atLeader(targets.postIntegrityCheck))
-	s.mux.HandleFunc("GET /v1/backup-targets/{name}/check", readMesh, dispatch.atLeader(targets.getIntegrityCheck))
-	s.mux.HandleFunc("POST /v1/backup-targets/{name}/mesh", writeMesh, dispatch.atLeader(targets.postMeshBackup))
-	s.mux.HandleFunc("POST /v1/backup-targets/{name}/init", writeMesh, dispatch.atLeader(targets.postInitRepository))
-	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, dispatch.atLeader(targets.deleteTarget))
+func (s *Server) addBackupTargetRoutes() {
+	s.HandleFunc("GET /v1/backups", s.atLeader(control.ListBackups.Bind(backupQuery)))
+	s.HandleFunc("POST /v1/backup-targets/{name}/check", s.atLeader(control.CheckBackupTarget.Bind(nameAndOptionalBody)))
+	s.HandleFunc("GET /v1/backup-targets/{name}/check", s.atLeader(control.GetBackupTargetCheck.Bind(pathName)))
+	s.HandleFunc("POST /v1/backup-targets/{name}/mesh", s.atLeader(control.BackUpMesh.Bind(pathName)))
+	s.HandleFunc("POST /v1/backup-targets/{name}/init", s.atLeader(control.InitBackupTarget.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/backup-targets/{name}", s.atLeader(control.DeleteBackupTarget.Bind(pathName)))
 }
 
-func (s *Server) addNotificationRoutes(cfg *Config, dispatch *dispatcher) {
-	notifies := &notifyAPI{raft: cfg.Mesh.Raft, test: cfg.TestNotify}
-	s.mux.HandleFunc("POST /v1/notifies/{name}/test", writeMesh, dispatch.atLeader(notifies.postTest))
-	s.mux.HandleFunc("DELETE /v1/notifies/{name}", writeMesh, dispatch.atLeader(notifies.deleteNotify))
+func (s *Server) addNotificationRoutes() {
+	s.HandleFunc("POST /v1/notifies/{name}/test", s.atLeader(control.TestNotify.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/notifies/{name}", s.atLeader(control.DeleteNotify.Bind(pathName)))
 }
 
-func (s *Server) addSecretRoutes(cfg *Config, dispatch *dispatcher) *secretsAPI {
-	secrets := newSecretsAPI(cfg)
-	s.mux.HandleFunc("GET /v1/secrets", readAny, dispatch.atLeader(secrets.getSecrets))
-	s.mux.HandleFunc("POST /v1/secrets/{name}", writeMesh, dispatch.atLeader(secrets.postSecret))
-	s.mux.HandleFunc("DELETE /v1/secrets/{name}", writeMesh, dispatch.atLeader(secrets.deleteSecret))
-	s.mux.HandleFunc("POST /v1/secret-values", asAgent, dispatch.onThisHost(secrets.postValues))
-	s.mux.HandleFunc("POST /v1/secret-keys", asAgent, dispatch.onThisHost(secrets.postKeys))
-	s.mux.HandleFunc("POST /v1/secret-keys/fetch", asAgent, dispatch.onThisHost(secrets.postFetchKeys))
-	certificates := &certificatesAPI{raft: cfg.Mesh.Raft}
-	s.mux.HandleFunc("GET /v1/ca", readAny, dispatch.atLeader(certificates.getCA))
-	s.mux.HandleFunc("POST /v1/certificates/renew", writeMesh, dispatch.atLeader(certificates.postRenew))
-	return secrets
+func (s *Server) addSecretRoutes() {
+	s.HandleFunc("GET /v1/secrets", s.atLeader(control.ListSecrets.Bind(noInput)))
+	s.HandleFunc("POST /v1/secrets/{name}", s.atLeader(control.SetSecret.Bind(secretBody)))
+	s.HandleFunc("DELETE /v1/secrets/{name}", s.atLeader(control.DeleteSecret.Bind(pathName)))
+	s.HandleFunc("POST /v1/secret-values", s.onThisHost(control.GetSecretValues.Bind(agentBody)))
+	s.HandleFunc("POST /v1/secret-keys", s.onThisHost(control.ShareSecretKeys.Bind(agentBody)))
+	s.HandleFunc("POST /v1/secret-keys/fetch", s.onThisHost(control.FetchSecretKeys.Bind(agentBody)))
+	s.HandleFunc("GET /v1/ca", s.atLeader(control.GetCA.Bind(noInput)))
+	s.HandleFunc("POST /v1/certificates/renew", s.atLeader(control.RenewCertificates.Bind(jsonBody)))
 }
 
-func (s *Server) addMeshRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, secrets *secretsAPI, live *liveProgramsAPI) {
-	settings := &meshAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
-		view: view, secrets: secrets, live: live, backups: cfg.Backups, log: cfg.Logger, certLife: cfg.CertificateLife,
-	}
-	s.mesh = settings
-	s.mux.HandleFunc("GET /v1/mesh", readAny, s.stale.atLeaderOrStale(settings.getMesh, s.stale.getMesh))
-	s.mux.HandleFunc("POST /v1/mesh", writeMesh, dispatch.atLeader(settings.postMesh))
-	s.mux.HandleFunc("GET /v1/peers", readAny, s.stale.atLeaderOrStale(settings.getPeers, s.stale.getPeers))
-	s.mux.HandleFunc("GET /v1/snapshot", writeMesh, s.stale.atLeaderOrStale(settings.getSnapshot, s.stale.getSnapshot))
-	s.mux.HandleFunc("GET /v1/snapshot/keys", readKeys, dispatch.onThisHost(settings.getKeys))
-	s.mux.HandleFunc("POST /v1/restore", writeMesh, dispatch.atLeader(settings.postRestore))
-	s.mux.HandleFunc("POST /v1/enrol", asAgent, dispatch.atLeader(settings.postEnrol))
+func (s *Server) addMeshRoutes() {
+	s.HandleFunc("GET /v1/mesh", s.atLeaderOrStale(control.GetMesh.Bind(noInput), control.GetStaleMesh.Bind(noInput)))
+	s.HandleFunc("POST /v1/mesh", s.atLeader(control.SetMesh.Bind(jsonBody)))
+	s.HandleFunc("GET /v1/peers", s.atLeaderOrStale(control.ListPeers.Bind(noInput), control.ListStalePeers.Bind(noInput)))
+	s.HandleFunc("GET /v1/snapshot", s.atLeaderOrStale(control.GetSnapshot.Bind(noInput), control.GetStaleSnapshot.Bind(noInput)))
+	s.HandleFunc("GET /v1/snapshot/keys", s.onThisHost(control.GetMeshKeys.Bind(noInput)))
+	s.HandleFunc("POST /v1/restore", s.atLeader(control.Restore.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/enrol", s.atLeader(control.Enrol.Bind(agentBody)))
 
-	recovery := &quorumAPI{recoverer: cfg.Quorum, connections: cfg.Mesh.Links, dispatcher: dispatch}
-	s.mux.HandleFunc("POST /v1/recover", asAdmin, recovery.postRecover)
-	s.mux.HandleFunc("GET /v1/local/survey", asAgent, dispatch.onThisHost(recovery.getRecoverySurvey))
+	s.HandleFunc("POST /v1/recover", route{control.RecoverQuorum.Permission, s.postRecover})
+	s.HandleFunc("GET /v1/local/survey", s.onThisHost(control.SurveyQuorum.Bind(noInput)))
 
-	tokens := &tokensAPI{raft: cfg.Mesh.Raft}
-	s.mux.HandleFunc("POST /v1/tokens", asMember, dispatch.atLeader(tokens.postToken))
-	s.mux.HandleFunc("GET /v1/tokens", asAdmin, dispatch.atLeader(tokens.getTokens))
-	s.mux.HandleFunc("DELETE /v1/tokens/{id}", asAdmin, dispatch.atLeader(tokens.deleteToken))
-	s.mux.HandleFunc("GET /v1/operators/{id}", readAny, dispatch.atLeader(s.mux.operators.getOperator))
+	s.HandleFunc("POST /v1/tokens", s.atLeader(control.CreateToken.Bind(optionalBody)))
+	s.HandleFunc("GET /v1/tokens", s.atLeader(control.ListTokens.Bind(noInput)))
+	s.HandleFunc("DELETE /v1/tokens/{id}", s.atLeader(control.RevokeToken.Bind(pathName)))
+	s.HandleFunc("GET /v1/operators/{id}", s.atLeader(control.GetOperator.Bind(operatorQuery)))
 
-	hosts := &hostsAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view,
-	}
-	s.hosts = hosts
-	s.mux.HandleFunc("GET /v1/hosts", readAny, s.stale.atLeaderOrStale(hosts.getHosts, s.stale.getHosts))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, dispatch.atLeader(hosts.postDrain))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, dispatch.atLeader(hosts.postDrain))
-	s.mux.HandleFunc("DELETE /v1/host-blocks/{name}", asAdmin, dispatch.atLeader(hosts.deleteHostSettings))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, dispatch.atLeader(hosts.postRemove))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, dispatch.onThisHost(hosts.postRetire))
+	s.HandleFunc("GET /v1/hosts", s.atLeaderOrStale(control.ListHosts.Bind(queryFlag("data")), control.ListStaleHosts.Bind(noInput)))
+	s.HandleFunc("POST /v1/hosts/{host}/drain", s.atLeader(control.Drain.Bind(nameAndOptionalBody)))
+	s.HandleFunc("POST /v1/hosts/{host}/undrain", s.atLeader(control.Undrain.Bind(nameAndOptionalBody)))
+	s.HandleFunc("DELETE /v1/host-blocks/{name}", s.atLeader(control.DeleteHostBlock.Bind(pathName)))
+	s.HandleFunc("POST /v1/hosts/{host}/remove", s.atLeader(control.RemoveHost.Bind(nameAndOptionalBody)))
+	s.HandleFunc("POST /v1/hosts/{host}/retire", s.onThisHost(control.RetireHost.Bind(pathName)))
 
-	maintenance := &maintenanceAPI{raft: cfg.Mesh.Raft, leader: cfg.Leader, view: view}
-	s.mux.HandleFunc("GET /v1/maintenance", readMesh, dispatch.atLeader(maintenance.getMaintenance))
-	s.mux.HandleFunc("POST /v1/maintenance", asAdmin, dispatch.atLeader(maintenance.postMaintenance))
-	s.mux.HandleFunc("POST /v1/maintenance/cancel", asAdmin, dispatch.atLeader(maintenance.postCancel))
+	s.HandleFunc("GET /v1/maintenance", s.atLeader(control.GetMaintenance.Bind(noInput)))
+	s.HandleFunc("POST /v1/maintenance", s.atLeader(control.BeginMaintenance.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/maintenance/cancel", s.atLeader(control.CancelMaintenance.Bind(noInput)))
 
-	rotation := &keysAPI{pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, reports: cfg.Reports}
-	s.mux.HandleFunc("GET /v1/keys", readMesh, dispatch.atLeader(rotation.getKeyStatus))
-	s.mux.HandleFunc("POST /v1/keys/rotate", asAdmin, dispatch.atLeader(rotation.postRotate))
+	s.HandleFunc("GET /v1/keys", s.atLeader(control.GetKeyStatus.Bind(noInput)))
+	s.HandleFunc("POST /v1/keys/rotate", s.atLeader(control.RotateKeys.Bind(noInput)))
 
-	freezes := &freezeAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, freeze: cfg.Freeze, log: cfg.Logger}
-	s.mux.HandleFunc("POST /v1/thaw", writeMesh, dispatch.atLeader(freezes.postThaw))
-	s.mux.HandleFunc("POST /v1/freeze", writeMesh, dispatch.onThisHost(freezes.postFreeze))
-	s.mux.HandleFunc("GET /v1/local/freeze", readAny, dispatch.onThisHost(freezes.getLocalFreeze))
+	s.HandleFunc("POST /v1/thaw", s.atLeader(control.Thaw.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/freeze", s.onThisHost(control.Freeze.Bind(jsonBody)))
+	s.HandleFunc("GET /v1/local/freeze", s.onThisHost(control.GetLocalFreeze.Bind(noInput)))
 }
 
-func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
-	local := &localAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, warnings: cfg.Notes, assignments: cfg.Assignments,
-		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router, connections: cfg.Mesh.Links,
-	}
-	s.mux.HandleFunc("POST /v1/init", asMember, dispatch.onThisHost(local.refuseInitOrJoin))
-	s.mux.HandleFunc("POST /v1/join", asMember, dispatch.onThisHost(local.postJoin))
-	s.mux.HandleFunc("GET /v1/version", readAny, dispatch.onThisHost(local.getVersion))
-	s.mux.HandleFunc("GET /v1/nats", readAny, dispatch.onThisHost(local.getNATS))
-	s.mux.HandleFunc("POST /v1/leave", atSocket, dispatch.onThisHost(local.postLeave))
-	s.mux.HandleFunc("GET /v1/local/status", readAny, dispatch.onThisHost(local.getLocalStatus))
-	s.mux.HandleFunc("GET /v1/local/hosts", readAny, dispatch.onThisHost(local.getLocalHosts))
-	s.mux.HandleFunc("GET /v1/prometheus", readMesh, dispatch.onThisHost(local.getPrometheusTargets))
-	s.mux.HandleFunc("GET /v1/local/reach", readMesh, dispatch.onThisHost(local.getUnreachablePorts))
-	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, dispatch.onThisHost(local.postLocalAppAction))
+func (s *Server) addHostRoutes() {
+	s.HandleFunc("POST /v1/init", s.onThisHost(control.RefuseInit.Bind(noInput)))
+	s.HandleFunc("POST /v1/join", s.onThisHost(control.FindMesh.Bind(joinBody)))
+	s.HandleFunc("GET /v1/version", s.onThisHost(control.GetVersion.Bind(noInput)))
+	s.HandleFunc("GET /v1/nats", route{control.GetNATS.Permission, s.getNATS})
+	s.HandleFunc("POST /v1/leave", s.onThisHost(control.Leave.Bind(queryFlag("force"))))
+	s.HandleFunc("GET /v1/local/status", s.onThisHost(control.GetLocalStatus.Bind(queryText("app"))))
+	s.HandleFunc("GET /v1/local/hosts", s.onThisHost(control.ListLocalHosts.Bind(noInput)))
+	s.HandleFunc("GET /v1/prometheus", s.onThisHost(control.ListPrometheusTargets.Bind(noInput)))
+	s.HandleFunc("GET /v1/local/reach", s.onThisHost(control.GetUnreachablePorts.Bind(noInput)))
+	s.HandleFunc("POST /v1/local/apps/{app}/{verb}", s.onThisHost(control.ActOnLocalCopies.Bind(appAction)))
 
-	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage, traffic: cfg.Traffic}
-	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
-	s.mux.HandleFunc("GET /v1/local/usage", readAny, dispatch.onThisHost(usage.getLocalUsage))
-	samples := &samplesAPI{host: cfg.Mesh.Self.Name, sample: cfg.Sample}
-	s.mux.HandleFunc("POST /v1/local/samples", asAgent, dispatch.onThisHost(samples.postSamples))
-	inspect := &inspectAPI{inspect: cfg.Inspect}
-	s.mux.HandleFunc("POST /v1/local/inspect", asAgent, dispatch.onThisHost(inspect.postInspect))
+	s.HandleFunc("GET /v1/usage", s.onThisHost(control.Bound{Permission: control.GetUsage.Permission, Call: getUsage}))
+	s.HandleFunc("GET /v1/local/usage", s.onThisHost(control.GetLocalUsage.Bind(noInput)))
+	s.HandleFunc("POST /v1/local/samples", s.onThisHost(control.SampleMetrics.Bind(agentBody)))
+	s.HandleFunc("POST /v1/local/inspect", s.onThisHost(control.InspectHost.Bind(agentBody)))
 
-	agents := &agentsAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
-		reports: cfg.Reports, grants: cfg.Grants, assignmentWatcher: cfg.Waits, data: cfg.Data,
-		mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
-	}
-	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", asAgent, agents.serveCopyData)
-	s.mux.HandleFunc("POST /v1/local/mirrors/{app}/{id}", asAgent, agents.serveMirror)
-	s.mux.HandleFunc("POST /v1/report", asAgent, dispatch.onThisHost(agents.postReport))
-	s.mux.HandleFunc("POST /v1/report/changes", asAgent, dispatch.onThisHost(agents.postReportChanges))
-	s.mux.HandleFunc("POST /v1/duplicate", asAgent, dispatch.onThisHost(agents.postDuplicateName))
-	s.mux.HandleFunc("POST /v1/lease", asAgent, dispatch.atLeader(agents.postLeaseRenewal))
-	s.mux.HandleFunc("POST /v1/permit", asAgent, dispatch.atLeader(agents.postActionPermission))
-	s.mux.HandleFunc("POST /v1/one-off-ends", asAgent, dispatch.atLeader(agents.postEndOneOff))
-	s.mux.HandleFunc("GET /v1/slice", asAgent, dispatch.onThisHost(withPacing(agents.getAssignments, overload.RunnableGoroutines)))
-	s.mux.HandleFunc("POST /v1/voter", asAgent, dispatch.onThisHost(agents.postStartOrStopRaft))
+	s.HandleFunc("POST /v1/local/data/{id}/{what}", route{rights.AsAgent | rights.WorkersAtAnyHost, s.serveCopyData})
+	s.HandleFunc("POST /v1/local/mirrors/{app}/{id}", route{rights.AsAgent | rights.WorkersAtAnyHost, s.serveMirror})
+	s.HandleFunc("POST /v1/report", route{control.Report.Permission, s.postReport})
+	s.HandleFunc("POST /v1/report/changes", s.onThisHost(control.ReportChanges.Bind(reportChanges)))
+	s.HandleFunc("POST /v1/duplicate", s.onThisHost(control.FindDuplicate.Bind(agentBody)))
+	s.HandleFunc("POST /v1/lease", s.atLeader(control.RenewLeases.Bind(agentBody)))
+	s.HandleFunc("POST /v1/permit", s.atLeader(control.PermitAction.Bind(agentBody)))
+	s.HandleFunc("POST /v1/one-off-ends", s.atLeader(control.EndOneOff.Bind(agentBody)))
+	s.HandleFunc("GET /v1/slice", s.onThisHost(withPacing(control.GetAssignments.Bind(assignmentsQuery), overload.RunnableGoroutines)))
+	s.HandleFunc("POST /v1/voter", s.onThisHost(control.StartOrStopRaft.Bind(agentBody)))
 }
 
-func (s *Server) addServiceRoutes(cfg *Config, dispatch *dispatcher) {
-	services := &servicesAPI{pool: cfg.Mesh.Pool, dialer: cfg.Dialer, names: cfg.Names, services: cfg.Services}
-	s.mux.HandleFunc("GET /v1/names", readMesh, dispatch.atLeader(withPacing(services.getNamesTable, overload.RunnableGoroutines)))
-	s.mux.HandleFunc("GET /v1/local/services", readMesh, dispatch.onThisHost(services.getLocalServices))
-	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", readApp, dispatch.onThisHost(services.getLocalEndpoints))
-	s.mux.HandleFunc("POST /v1/try", asAgent, dispatch.onThisHost(services.postProbePorts))
-	s.mux.HandleFunc("POST /v1/try/link", asAgent, dispatch.onThisHost(services.postProbeOverlayLink))
+func (s *Server) addServiceRoutes() {
+	s.HandleFunc("GET /v1/names", s.atLeader(withPacing(control.GetNames.Bind(namesQuery), overload.RunnableGoroutines)))
+	s.HandleFunc("GET /v1/local/services", s.onThisHost(control.GetLocalServices.Bind(noInput)))
+	s.HandleFunc("GET /v1/local/endpoints/{app}", s.onThisHost(control.TryLocalEndpoints.Bind(pathName)))
+	s.HandleFunc("POST /v1/try", s.onThisHost(control.TryPorts.Bind(agentBody)))
+	s.HandleFunc("POST /v1/try/link", s.onThisHost(control.TryLink.Bind(agentBody)))
 }
 
-func (s *Server) addStreamRoutes(cfg *Config, dispatch *dispatcher) {
-	recorded := &eventsAPI{pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
-	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
-	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
-	emitter := &emitAPI{host: cfg.Mesh.Self.Name, recorder: cfg.Recorder}
-	s.mux.HandleFunc("POST /v1/local/events", writeMesh, dispatch.onThisHost(emitter.postUserEvent))
-	s.mux.HandleFunc("GET /v1/why/{name}", readApp, dispatch.onThisHost(recorded.getEventCauseChain))
-	s.mux.HandleFunc("GET /v1/local/why", readMesh, dispatch.onThisHost(recorded.getLocalEventSearch))
+func (s *Server) addStreamRoutes() {
+	s.HandleFunc("GET /v1/events", route{rights.ReadAny, s.events.getEvents})
+	s.HandleFunc("GET /v1/local/events", route{rights.ReadAny, s.events.getLocalEvents})
+	s.HandleFunc("POST /v1/local/events", s.onThisHost(control.Emit.Bind(jsonBody)))
+	s.HandleFunc("GET /v1/why/{name}", s.onThisHost(control.Bound{Permission: rights.ReadApp, Call: s.events.getEventCauseChain}))
+	s.HandleFunc("GET /v1/local/why", s.onThisHost(control.Bound{Permission: rights.ReadMesh, Call: s.events.getLocalEventSearch}))
 
-	logs := &outputAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, copies: cfg.Copies,
-		outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
-	}
-	s.mux.HandleFunc("GET /v1/logs/{app}", readApp, logs.getLogs)
-	s.mux.HandleFunc("GET /v1/local/logs/{app}", readApp, logs.getLocalAppLogs)
-	s.mux.HandleFunc("GET /v1/local/logs/{app}/{n}", readApp, logs.getLocalLogs)
-	s.mux.HandleFunc("GET /v1/runs/{app}", readApp, logs.getRuns)
-	s.mux.HandleFunc("GET /v1/local/runs/{app}", readApp, logs.getLocalRuns)
-	s.mux.HandleFunc("POST /v1/exec/{app}", execApp, logs.postExec)
-	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", execApp, logs.postLocalExec)
-	s.mux.HandleFunc("POST /v1/one-offs/{app}/{host}/{id}", execApp, logs.postRunOneOff)
-	s.mux.HandleFunc("POST /v1/local/one-offs/{app}/{id}", execApp, logs.postLocalRunOneOff)
+	s.HandleFunc("GET /v1/logs/{app}", route{rights.ReadApp, s.output.getLogs})
+	s.HandleFunc("GET /v1/local/logs/{app}", route{rights.ReadApp, s.output.getLocalAppLogs})
+	s.HandleFunc("GET /v1/local/logs/{app}/{n}", route{rights.ReadApp, s.output.getLocalLogs})
+	s.HandleFunc("GET /v1/runs/{app}", route{rights.ReadApp, s.output.getRuns})
+	s.HandleFunc("GET /v1/local/runs/{app}", route{rights.ReadApp, s.output.getLocalRuns})
+	s.HandleFunc("POST /v1/exec/{app}", route{rights.ExecApp, s.output.postExec})
+	s.HandleFunc("POST /v1/local/exec/{app}/{n}", route{rights.ExecApp, s.output.postLocalExec})
+	s.HandleFunc("POST /v1/one-offs/{app}/{host}/{id}", route{rights.ExecApp, s.output.postRunOneOff})
+	s.HandleFunc("POST /v1/local/one-offs/{app}/{id}", route{rights.ExecApp, s.output.postLocalRunOneOff})
 
-	files := &volumeFilesAPI{outputAPI: logs, data: cfg.Data}
-	s.mux.HandleFunc("POST /v1/cp/{app}", execApp, files.postCp)
-	s.mux.HandleFunc("POST /v1/local/cp/{app}/{n}", execApp, files.postLocalCp)
+	s.HandleFunc("POST /v1/cp/{app}", route{rights.ExecApp, s.output.postCp})
+	s.HandleFunc("POST /v1/local/cp/{app}/{n}", route{rights.ExecApp, s.output.postLocalCp})
 
-	saved := &backupFilesAPI{outputAPI: logs, apps: &appsAPI{raft: cfg.Mesh.Raft, backups: cfg.Backups}}
-	s.mux.HandleFunc("POST /v1/backup-files/{app}/{host}", execApp, saved.postFiles)
-	s.mux.HandleFunc("POST /v1/local/backup-files/{app}", execApp, saved.postLocalFiles)
+	s.HandleFunc("POST /v1/backup-files/{app}/{host}", route{rights.ExecApp, s.output.postFiles})
+	s.HandleFunc("POST /v1/local/backup-files/{app}", route{control.FindBackupFiles.Permission, s.output.postLocalFiles})
 }
 
-func (s *Server) addDebugRoutes(cfg *Config, dispatch *dispatcher) {
-	report := &debugAPI{cfg: cfg, dispatcher: dispatch}
-	s.mux.HandleFunc("GET /v1/debug", asAdmin, dispatch.onThisHost(report.getHosts))
-	s.mux.HandleFunc("GET /v1/debug/{host}", asAdmin, report.getHost)
+func (s *Server) addDebugRoutes() {
+	s.HandleFunc("GET /v1/debug", s.onThisHost(control.ListDebugHosts.Bind(noInput)))
+	s.HandleFunc("GET /v1/debug/{host}", s.onHostInPath(control.GetDebugFiles.Bind(debugQuery)))
 }
 
-func (s *Server) addPackageRoutes(cfg *Config, dispatch *dispatcher) *packagesAPI {
-	uploads := make(chan struct{}, maxUploads)
-	pkgs := &packagesAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, artifacts: cfg.Artifacts,
-		packages: cfg.Packages, uploads: uploads, log: cfg.Logger, reads: make(chan struct{}, maxReads),
-	}
-	s.mux.HandleFunc("GET /v1/artifacts", readAny, dispatch.atLeader(pkgs.getArtifacts))
-	s.mux.HandleFunc("GET /v1/artifacts/earlier", readMesh, dispatch.atLeader(pkgs.getEarlierVersionPackages))
-	s.mux.HandleFunc("POST /v1/artifacts/prune", writeMesh, dispatch.atLeader(pkgs.postPrune))
-	s.mux.HandleFunc("POST /v1/local/artifacts/prune", asHost, dispatch.onThisHost(pkgs.postLocalPrune))
-	s.mux.HandleFunc("PUT /v1/artifacts/{digest}", writeAny, pkgs.putArtifact)
-	s.mux.HandleFunc("GET /v1/artifacts/{digest}", readAny, pkgs.getArtifact)
-	s.mux.HandleFunc("GET /v1/artifacts/{digest}/files", readAny, dispatch.onThisHost(pkgs.getFiles))
-	s.mux.HandleFunc("DELETE /v1/artifacts/{digest}", writeMesh, dispatch.atLeader(pkgs.deleteArtifact))
-	s.mux.HandleFunc("POST /v1/artifacts/{digest}/spread", writeAny, dispatch.onThisHost(pkgs.postReplicatePackage))
-	s.mux.HandleFunc("GET /v1/local/artifacts", readMesh, dispatch.onThisHost(pkgs.getLocalArtifacts))
-	s.mux.HandleFunc("GET /v1/local/artifacts/{digest}", readMesh, dispatch.onThisHost(pkgs.getLocalArtifact))
-	s.mux.HandleFunc("DELETE /v1/local/artifacts/{digest}", asHost, dispatch.onThisHost(pkgs.deleteLocalArtifact))
-	s.mux.HandleFunc("POST /v1/local/artifacts/{digest}/fetch", asAgent, dispatch.onThisHost(pkgs.postFetch))
+func (s *Server) addPackageRoutes() {
+	s.HandleFunc("GET /v1/artifacts", s.atLeader(control.ListPackages.Bind(noInput)))
+	s.HandleFunc("GET /v1/artifacts/earlier", s.atLeader(control.ListEarlierPackages.Bind(noInput)))
+	s.HandleFunc("POST /v1/artifacts/prune", s.atLeader(control.PrunePackages.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/local/artifacts/prune", s.onThisHost(control.PruneLocalPackages.Bind(jsonBody)))
+	s.HandleFunc("PUT /v1/artifacts/{digest}", route{control.PutPackage.Permission, s.putArtifact})
+	s.HandleFunc("GET /v1/artifacts/{digest}", route{control.GetPackage.Permission, s.getArtifact})
+	s.HandleFunc("GET /v1/artifacts/{digest}/files", s.onThisHost(control.GetPackageFiles.Bind(packageFilesQuery)))
+	s.HandleFunc("DELETE /v1/artifacts/{digest}", s.atLeader(control.DeletePackage.Bind(pathName)))
+	s.HandleFunc("POST /v1/artifacts/{digest}/spread", s.onThisHost(control.SpreadPackage.Bind(pathName)))
+	s.HandleFunc("GET /v1/local/artifacts", s.onThisHost(control.ListLocalPackages.Bind(noInput)))
+	s.HandleFunc("GET /v1/local/artifacts/{digest}", s.onThisHost(control.DescribeLocalPackage.Bind(pathName)))
+	s.HandleFunc("DELETE /v1/local/artifacts/{digest}", s.onThisHost(control.DeleteLocalPackage.Bind(pathName)))
+	s.HandleFunc("POST /v1/local/artifacts/{digest}/fetch", s.onThisHost(control.FetchPackage.Bind(fetchQuery)))
 
-	images := &imagesAPI{raft: cfg.Mesh.Raft, leader: cfg.Leader, store: cfg.Artifacts.Images, packages: cfg.Packages, checks: make(chan struct{}, 1)}
-	s.mux.HandleFunc("GET /v1/images", readAny, dispatch.atLeader(images.getImages))
-	s.mux.HandleFunc("POST /v1/images", writeAny, dispatch.atLeader(images.postImage))
-	s.mux.HandleFunc("DELETE /v1/images/{name}", writeAny, dispatch.atLeader(images.deleteImage))
-	s.mux.HandleFunc("GET /v1/images/{digest}", readAny, dispatch.onThisHost(images.getImage))
-	s.mux.HandleFunc("POST /v1/images/{digest}/check", writeAny, dispatch.onThisHost(images.postCheck))
+	s.HandleFunc("GET /v1/images", s.atLeader(control.ListImages.Bind(noInput)))
+	s.HandleFunc("POST /v1/images", s.atLeader(control.NameImage.Bind(jsonBody)))
+	s.HandleFunc("DELETE /v1/images/{name}", s.atLeader(control.DeleteImage.Bind(pathName)))
+	s.HandleFunc("GET /v1/images/{digest}", s.onThisHost(control.GetImage.Bind(pathName)))
+	s.HandleFunc("POST /v1/images/{digest}/check", s.onThisHost(control.CheckImage.Bind(nameAndBody)))
 
-	signing := &signingAPI{
-		self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, artifacts: cfg.Artifacts, packages: cfg.Packages, uploads: uploads,
-		log: cfg.Logger,
-	}
-	s.mux.HandleFunc("POST /v1/artifacts/{digest}/signatures", writeAny, dispatch.atLeader(signing.postSignature))
-	s.mux.HandleFunc("GET /v1/signing", readAny, dispatch.atLeader(signing.getSigning))
-	s.mux.HandleFunc("POST /v1/signing", asAdmin, dispatch.atLeader(signing.postSigning))
-	s.mux.HandleFunc("POST /v1/signing/keys", asAdmin, dispatch.atLeader(signing.postSigningKey))
-	s.mux.HandleFunc("DELETE /v1/signing/keys/{name}", asAdmin, dispatch.atLeader(signing.deleteSigningKey))
-	return pkgs
+	s.HandleFunc("POST /v1/artifacts/{digest}/signatures", s.atLeader(control.SignPackage.Bind(nameAndBody)))
+	s.HandleFunc("GET /v1/signing", s.atLeader(control.GetSigning.Bind(noInput)))
+	s.HandleFunc("POST /v1/signing", s.atLeader(control.SetSigning.Bind(jsonBody)))
+	s.HandleFunc("POST /v1/signing/keys", s.atLeader(control.TrustKey.Bind(jsonBody)))
+	s.HandleFunc("DELETE /v1/signing/keys/{name}", s.atLeader(control.DistrustKey.Bind(pathName)))
 }

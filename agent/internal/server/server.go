@@ -1,36 +1,26 @@
-// Package server serves the HTTP API of a host that is in a mesh, on the local socket and
-// on the mesh port. It authorizes each request, forwards it to the leader if need be, and
-// answers it. routes.go lists every route with its right and its handler.
+// Package server serves the HTTP API of a host that is in a mesh, on the local socket and on the mesh port. It identifies the
+// caller of a request, and forwards the request to the leader if need be. It then decodes the request, calls an operation of package
+// control, and encodes the response. Only streams and their relays, and the searches in them, are served here. routes.go lists
+// every route.
 package server
 
 import (
 	"context"
 	"log/slog"
 	"net/http"
-	"time"
+	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/quorum"
-	"github.com/ganglion-mesh/ganglion/consensus/planner"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
-	"github.com/ganglion-mesh/ganglion/internal/data/backups"
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
-	"github.com/ganglion-mesh/ganglion/internal/live"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
-	"github.com/ganglion-mesh/ganglion/internal/mesh/freeze"
-	"github.com/ganglion-mesh/ganglion/internal/packages"
-	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
-	"github.com/ganglion-mesh/ganglion/internal/secrets"
-	"github.com/ganglion-mesh/ganglion/internal/troubles/debuginfo"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
-	"github.com/ganglion-mesh/ganglion/internal/wire/names"
-	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
-	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
@@ -38,216 +28,152 @@ import (
 // Config configures a Server. Every field is required unless its comment says otherwise.
 type Config struct {
 	Mesh        mesh.Membership
-	Host        Host
-	Notes       *mesh.HostWarnings
+	Control     *control.Control
 	Assignments mesh.Assignments
-	Waits       *mesh.AssignmentWatcher
-	Freeze      *freeze.Manager
+	NoLeader    func() error // returns the error for a request that found no leader, with the likely cause
 
-	Leader   Leader
-	Reports  HostReports
-	Grants   AgentRequestHandler
-	Reflexes Reflexes
-	Programs *live.Runner
-	Backups  *backups.Manager
-	Quorum   *quorum.Recoverer
-	Names    DiscoveryTableSource
-	Services Services
-	Targets  func() []api.TargetGroup // returns the target list for Prometheus
-	Dialer   mesh.Dialer              // tries the ports of other hosts
-
-	Copies    Copies
-	Usage     ResourceUsageMeter
-	Traffic   func(context.Context) ([]api.Traffic, error)                 // returns the request counters of this host's ingress
-	Sample    func(context.Context, peerapi.SampleRequest) peerapi.Samples // measures metrics on this host for live programs
-	Inspect   func(peerapi.InspectRequest) peerapi.Inspection              // answers the questions of the Inspector about this host
-	Inspector Inspector
-	Outputs   *output.Store // nil: the driver keeps no output
-	Data      *volumes.Manager
-	Mirrors   *mirrors.Manager
-	Artifacts *artifact.Store
-	Packages  *packages.Manager
-	Vault     *secrets.Vault
-	Redact    func(app, text string) string // masks secrets in the output of copies
-
-	TestNotify func(ctx context.Context, state *state.State, name string) error
+	Copies  Copies
+	Outputs *output.Store // nil: the driver keeps no output
+	Data    *volumes.Manager
+	Mirrors *mirrors.Manager
+	Redact  func(app, text string) string // masks secrets in the output of copies
 
 	Recorder *eventlog.Recorder
 	Stream   *eventlog.Stream // nil: nats_stream is off
 	Emit     func(eventlog.Draft)
 	Logger   *slog.Logger
-	Log      *debuginfo.Log // the last lines of Logger
-	DataDir  string
-
-	CertificateLife time.Duration // lifetime of a joining host's certificate, unless its release cannot renew it
-
-	NeverVoter bool // refuse to start a Raft server
-	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
-	Serve func(host string) (state.HostAssignments, bool)
 }
 
-// Host is the agent that the server belongs to.
-type Host interface {
-	Version() api.Version
-	// NATS describes how to connect to NATS. dialled is the name or address at which the caller reached this host, or ""
-	// for the local socket.
-	NATS(has topology.Rights, dialled string) api.NATS
-	// Reach returns the ports of other hosts that this host cannot reach.
-	Reach() reach.Result
-	// NoLeader returns the error for a request that found no leader, with the likely cause.
-	NoLeader() error
-	// Leave takes this host out of the mesh. It blocks until its copies have moved.
-	Leave(ctx context.Context) error
-	// ForceLeave stops the copies of this host and forgets the mesh. It asks no leader.
-	ForceLeave(ctx context.Context) error
-	// NoteDuplicate records that the machine at addr is a clone with this host's identity. The boolean is true if that
-	// conflict has been resolved.
-	NoteDuplicate(addr string, over bool)
-	// GivesWay reports whether this machine is giving up its identity, because another machine uses it.
-	GivesWay() bool
-}
-
-// Leader is the leader role of this host. Its answers are current only while it leads.
-type Leader interface {
-	Leading() bool
-	Observations(*state.State) state.Observations
-	// Decision returns the last decision of this term, nil before the first.
-	Decision() *planner.Decision
-	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
-	// Addresses returns the floating addresses that a host holds, or that some host should hold.
-	Addresses(*state.State) []api.MeshAddress
-	// AskForPaths asks all hosts to check the given file system paths, which an app is about to mount. The results arrive in
-	// their next reports.
-	AskForPaths(paths []string)
-	// Retire takes a host out of the quorum.
-	Retire(hostID string)
-	// Voters returns, by host, whether each voter answers.
-	Voters() map[string]bool
-	PublishThaw(*state.State) error
-}
-
-// HostReports holds the last report of each host at the leader.
-type HostReports interface {
-	Of(host string, now time.Time) mesh.LastReport
-	// LastSelected returns when an app's port was last known to have a copy in the role that it routes to, such as a
-	// database's primary.
-	LastSelected(app, port string) time.Time
-	// Complete rebuilds a host's full report by applying a diff to its last one. The last argument is the diff's encoded
-	// length in bytes. It returns false if the host must send a full report instead.
-	Complete(c peerapi.ReportChanges, hostID string, size int) (peerapi.Report, bool)
-	// Withdrawn returns the ready copies that get no new connections.
-	Withdrawn() names.CopiesOutOfRotation
-	// News returns a channel that is closed when Version rises.
-	News() <-chan struct{}
-	Version() uint64
-	Forget(host string)
-}
-
-// AgentRequestHandler answers the requests that agents send to the leader. The server has authorized them.
-type AgentRequestHandler interface {
-	Report(peerapi.Report) peerapi.ReportAck
-	RenewLeases(ctx context.Context, req peerapi.LeaseRequest, hostID string) ([]state.LeaseRef, error)
-	Permit(context.Context, peerapi.PermitRequest) (peerapi.Permit, error)
-}
-
-// Reflexes gives access to the self-healing rules that run on this host. Its methods return *api.Error values, which can be
-// sent to the client unchanged.
-type Reflexes interface {
-	// Explain returns the current state of the named rule, or of all rules if the name is empty.
-	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
-	Vars(context.Context) ([]api.ReflexVar, error)
-	// RulesNeedingAttention returns the reflexes of this host that need an operator's attention.
-	RulesNeedingAttention() []api.ReflexTrouble
-	// Try returns what rules would do on this host if they were applied now.
-	Try(context.Context, peerapi.HostTrialRequest) (api.HostTrial, error)
-	Mute(api.ReflexMute) error
-	Reset(context.Context, api.ReflexAbout) error
-}
-
-// DiscoveryTableSource serves the names table at the leader.
-type DiscoveryTableSource interface {
-	// After waits for the changes after a cursor. It fails if this host does not lead.
-	After(ctx context.Context, read names.ChangesRequest, wait time.Duration) (names.Update, error)
-}
-
-// Services keeps the service addresses of this host.
-type Services interface {
-	Describe() api.Services
-	// TryCopies checks that an app's ready copies on this host are reachable from outside, by asking another host to connect
-	// to them. The result is keyed by copy and then by port.
-	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
-	// TryLink sends datagrams to a host through the overlay link, and returns the size of the largest.
-	TryLink(host string, req peerapi.TryLinkRequest) (mtu int, err error)
-}
-
-// Copies runs the copies of this host.
+// Copies runs commands beside the copies of this host.
 type Copies interface {
-	Reports() []copies.CopyReport
-	StopLocal(workload.CopyID) error
-	StartLocal(workload.CopyID) error
-	RestartLocal(workload.CopyID) error
 	Attach(context.Context, workload.CopyID, workload.Command, copies.ExecOverrides) (workload.Exit, error)
 	RunOneOff(context.Context, copies.OneOff, workload.Command) (workload.Exit, error)
 }
 
-// ResourceUsageMeter measures the copies of this host.
-type ResourceUsageMeter interface {
-	// Measure returns the usage of those copies that run, in the same order.
-	Measure([]copies.CopyReport) []api.CopyUsage
-}
-
 // Server is the API of one host. As an http.Handler it serves the mesh port.
 type Server struct {
-	host   string
-	access *accessControl
-	mux    *routeTable
-	mesh   *meshAPI
-	hosts  *hostsAPI
-	status *statusAPI
-	stale  *leaderlessAPI
+	*dispatcher
+	mux       *http.ServeMux
+	routes    []Route
+	guard     rights.Guard
+	operators *operatorAuth
+
+	data    *volumes.Manager
+	mirrors *mirrors.Manager
+	events  *eventsAPI
+	output  *outputAPI
 }
 
 // New returns a Server. It starts no goroutine.
 func New(cfg Config) *Server {
-	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
-	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, connections: cfg.Mesh.Links}
-	s.mux.workers = &workerAuthorizer{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
-	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
-
-	dispatch := &dispatcher{connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
-	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, inspector: cfg.Inspector}
-	s.stale = &leaderlessAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, router: cfg.Mesh.Router,
-		host: cfg.Host, warnings: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
+	m := cfg.Mesh
+	s := &Server{
+		dispatcher: &dispatcher{
+			control: cfg.Control, self: m.Self, pool: m.Pool, connections: m.Links, raft: m.Raft, router: m.Router,
+			assignments: cfg.Assignments, noLeader: cfg.NoLeader, log: cfg.Logger,
+		},
+		mux: http.NewServeMux(), guard: rights.NewGuard(m), operators: &operatorAuth{self: m.Self, raft: m.Raft, connections: m.Links},
+		data: cfg.Data, mirrors: cfg.Mirrors,
+		events: &eventsAPI{pool: m.Pool, connections: m.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger},
+		output: &outputAPI{
+			control: cfg.Control, self: m.Self, pool: m.Pool, connections: m.Links, copies: cfg.Copies, data: cfg.Data,
+			outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
+		},
 	}
 
-	pkgs := s.addPackageRoutes(&cfg, dispatch)
-	live := s.addLiveProgramRoutes(&cfg, dispatch, view)
-	s.addAppRoutes(&cfg, dispatch, view, pkgs, live)
-	s.addMeshRoutes(&cfg, dispatch, view, s.addSecretRoutes(&cfg, dispatch), live)
-	s.addBackupTargetRoutes(&cfg, dispatch)
-	s.addNotificationRoutes(&cfg, dispatch)
-	s.addHostRoutes(&cfg, dispatch)
-	s.addServiceRoutes(&cfg, dispatch)
-	s.addStreamRoutes(&cfg, dispatch)
-	s.addDebugRoutes(&cfg, dispatch)
+	s.addPackageRoutes()
+	s.addLiveProgramRoutes()
+	s.addAppRoutes()
+	s.addSecretRoutes()
+	s.addMeshRoutes()
+	s.addBackupTargetRoutes()
+	s.addNotificationRoutes()
+	s.addHostRoutes()
+	s.addServiceRoutes()
+	s.addStreamRoutes()
+	s.addDebugRoutes()
 	return s
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set(wire.HeaderHost, s.host)
-	if err := s.access.authorize(r); err != nil {
+	w.Header().Set(wire.HeaderHost, s.self.Name)
+	caller, err := identifyPeer(r)
+	if err == nil && !s.isLastRequestOfRemovedHost(r, caller) {
+		err = s.guard.CheckMember(caller, *r.TLS)
+	}
+	if err != nil {
 		wire.WriteError(w, err)
 		return
 	}
-	s.mux.mux.ServeHTTP(w, r)
+	s.mux.ServeHTTP(w, withCaller(r, caller))
 }
 
-// localSocketKey marks the context of a request that came through the local socket. Its value is
-// the name of this host.
-type localSocketKey struct{}
+// isLastRequestOfRemovedHost reports whether r is a removed host's request for its assignments, which tell it of the removal.
+func (s *Server) isLastRequestOfRemovedHost(r *http.Request, caller rights.Caller) bool {
+	if r.Method != http.MethodGet || r.URL.Path != "/v1/slice" || r.Header.Get(wire.HeaderCaller) != "" {
+		return false
+	}
+	_, removed := s.guard.RemovedHostAssignments(caller, r.URL.Query().Get("host"))
+	return removed
+}
 
 // ServeLocal serves a request of the local socket, whose users have the rights of root.
 func (s *Server) ServeLocal(w http.ResponseWriter, r *http.Request) {
-	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localSocketKey{}, s.host)))
+	w.Header().Set(wire.HeaderHost, s.self.Name)
+	caller := rights.Caller{Local: true, User: SocketUser(r.Context(), s.self.Name), RequestID: r.Header.Get(wire.HeaderRequest)}
+	s.mux.ServeHTTP(w, withCaller(r, caller))
+}
+
+// Route is one route of the API with the name of the right that it needs.
+type Route struct{ Pattern, Right string }
+
+// Routes returns all routes.
+func (s *Server) Routes() []Route { return slices.Clone(s.routes) }
+
+// route is a handler with the permission that it requires.
+type route struct {
+	permission rights.Permission
+	serve      http.HandlerFunc
+}
+
+// HandleFunc adds a route. It checks the permission on each host that a request passes, before it reads or forwards anything.
+func (s *Server) HandleFunc(pattern string, rt route) {
+	s.routes = append(s.routes, Route{pattern, rt.permission.String()})
+	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		caller := callerOf(r)
+		token, hasToken := caller.Token()
+		var err error
+		if hasToken {
+			caller.Operator, err = s.operators.lookUpOperator(r.Context(), token, rt.permission, nil)
+		}
+		if err == nil {
+			err = s.guard.Check(caller, rt.permission, targetOf(inputOf(r, nil)), r.Method+" "+clip.Text(r.URL.EscapedPath()))
+		}
+		if err == nil && caller.Local && s.self.Worker() {
+			err = s.checkSocketOfWorker(pattern)
+		}
+
+		switch {
+		case err != nil:
+			wire.WriteError(w, err)
+		case hasToken:
+			s.operators.serve(w, withCaller(r, caller), rt)
+		default:
+			rt.serve(w, r)
+		}
+	})
+}
+
+// checkSocketOfWorker rejects a command entered on a worker if serving it would involve other hosts. They would deny the
+// worker's request anyway, but with a less helpful error.
+func (s *Server) checkSocketOfWorker(pattern string) error {
+	local := []string{
+		"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug",
+		"GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave",
+	}
+	if strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
+		return nil
+	}
+	return api.Errorf(api.CodeDenied, "host %s is a worker, and may only run its copies; run this command on a host that is no worker, or use ganglion login. "+
+		"Here, status, logs, stop, start and restart work with --local", s.self.Name)
 }

@@ -1,0 +1,134 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
+)
+
+// getHistory lists the versions in an app's history, the newest first.
+func (ctl *Control) getHistory(ctx context.Context, tx *transaction, name string) ([]api.AppVersion, error) {
+	state, err := tx.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	app, ok := state.App(name)
+	if !ok {
+		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, ctl.self.MeshName())
+	}
+	return versionHistory(app), nil
+}
+
+func versionHistory(app state.App) []api.AppVersion {
+	out := make([]api.AppVersion, 0, len(app.History))
+	current := false
+	for _, h := range slices.Backward(app.History) {
+		v := api.AppVersion{Version: h.Version, Index: h.Index, By: h.By, Back: h.Back, Outcome: string(h.Outcome), Why: h.Reason, Pruned: h.Pruned}
+		made := app.Versions[h.Version]
+		v.Digest, v.Secrets = made.Run.Digest, map[string]int{}
+		for name, use := range made.Secrets { // order does not matter
+			v.Secrets[name] = use.Version
+		}
+		if h.Outcome == "" {
+			v.Outcome = "under way"
+		}
+		if h.At > 0 {
+			at := time.Unix(h.At, 0).UTC()
+			v.Applied = &at
+		}
+		if v.Current = !current && h.Version == app.Version; v.Current {
+			current = true
+		}
+		out = append(out, v)
+	}
+	return out
+}
+
+// rollback takes an app back to an earlier version. After an automatic rollback it does nothing unless the request
+// names a version, because a second rollback would remove the good version.
+func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api.RollbackRequest]) (api.RollbackResponse, error) {
+	st, err := tx.read(ctx)
+	if err != nil {
+		return api.RollbackResponse{}, err
+	}
+
+	name := req.Name
+	before, _ := st.App(name) // the commit below refuses an unknown app
+	out := api.RollbackResponse{From: before.Version}
+	out.Revision, out.Changes, out.Versions = st.Revision(), []intent.Change{}, map[string]string{name: before.Version}
+	if req.Body.To == "" {
+		if out.GivenUp, out.Why = before.RolledBackVersion(); out.GivenUp != "" {
+			out.Earlier = before.DefaultRollbackVersion()
+			return out, nil
+		}
+	}
+
+	target, kept := before.Versions[cmp.Or(req.Body.To, before.DefaultRollbackVersion())]
+	if err := tx.caller.CheckRollback(st, before, target); err != nil && kept {
+		return api.RollbackResponse{}, err
+	}
+	if err := before.CheckRollback(cmp.Or(req.Body.To, before.DefaultRollbackVersion())); err != nil && kept {
+		return api.RollbackResponse{}, api.Errorf(api.CodeRejected, "%v", err)
+	}
+	if err := ctl.checkRollbackPackages(ctx, before, cmp.Or(req.Body.To, before.DefaultRollbackVersion())); err != nil {
+		return api.RollbackResponse{}, err
+	}
+	if kept {
+		out.Parted = planner.VolumesDetachedBySpec(before, spec.WithVolumesOf(before.Spec, target))
+	}
+	if len(out.Parted) > 0 && !req.Body.PartVolumes {
+		return api.RollbackResponse{}, rollbackPartsVolumes(out.Parted)
+	}
+
+	cmd := state.Rollback{App: name, To: req.Body.To, At: time.Now().Unix()}
+	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
+	// means.
+	if tx.caller.Rights().Scoped() {
+		cmd.To = cmp.Or(req.Body.To, before.DefaultRollbackVersion())
+	}
+	res, err := tx.commit(ctx, state.Command{Rollback: &cmd})
+	if err != nil {
+		return api.RollbackResponse{}, err
+	}
+
+	out.Revision = res.Revision
+	if app, ok := tx.latest().App(name); ok {
+		out.SecretWarnings = secretRollbackWarnings(before.Spec, app.Spec)
+		out.Versions[name], out.BackupWarnings = app.Version, admit.ProtectionWarnings(before.Spec, app.Spec)
+		out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
+	}
+	return out, nil
+}
+
+// secretRollbackWarnings returns a warning for each secret that gets another value when an app that writes data goes from
+// one declaration back to another. A database reads its password from a variable only at its first start.
+func secretRollbackWarnings(present, earlier intent.App) (lines []string) {
+	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
+		from, to := present.Secrets[name], earlier.Secrets[name]
+		if spec.WritesData(present) && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
+			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
+				"to keep that, apply the earlier files with the present value instead",
+				name, from.Version, to.Version, present.Name))
+		}
+	}
+	return lines
+}
+
+// rollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
+func rollbackPartsVolumes(parted []topology.PartedVolume) error {
+	return &api.Error{
+		Code: api.CodeRejected, Parted: parted,
+		Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes",
+	}
+}

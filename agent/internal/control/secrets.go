@@ -1,0 +1,220 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/secrets"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
+	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
+)
+
+// listSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use.
+func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([]api.Secret, error) {
+	st, err := tx.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	has, uses, out := tx.caller.Rights(), state.SecretUses(st), []api.Secret{}
+	for _, x := range state.SecretsOf(st).UserDefined() {
+		v, _ := x.Value(x.Current)
+		line := api.Secret{
+			Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(),
+			Generated: v.Generated, Lost: !ctl.cfg.Vault.Readable(v), UsedBy: []api.SecretUse{},
+		}
+		if line.OfSet = x.Owner(); x.Until != 0 {
+			line.Until = time.Unix(x.Until, 0).UTC()
+		}
+		for _, use := range uses[x.Name] {
+			if has.Covers(use.App) {
+				line.UsedBy = append(line.UsedBy, api.SecretUse(use))
+			}
+		}
+		for _, v := range x.Values {
+			if v.Until != 0 {
+				line.Earlier = append(line.Earlier, api.EarlierValue{Version: v.Version, Until: time.Unix(v.Until, 0).UTC()})
+			}
+		}
+		if !has.Scoped() {
+			line.BackupTargets, line.DNSHook = state.TargetsUsing(st, x.Name), state.DNSHookUsesSecret(st, x.Name)
+			line.Notifies = state.NotifiesUsing(st, x.Name)
+		}
+		if !has.Scoped() || len(line.UsedBy) > 0 {
+			out = append(out, line)
+		}
+	}
+	return out, nil
+}
+
+// setSecret sets the current value of a secret, and rolls it out to the apps that use it.
+func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[api.SetSecretRequest]) (api.SetSecretResponse, error) {
+	name := req.Name
+	if err := checkSecretRequest(name, req.Body); err != nil {
+		return api.SetSecretResponse{}, err
+	}
+	st, err := tx.read(ctx)
+	if err != nil {
+		return api.SetSecretResponse{}, err
+	}
+
+	old, exists := state.SecretsOf(st).Get(name)
+	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: st.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
+	if v, _ := old.Value(old.Current); exists && req.Body.IfMissing && v.Key != "" {
+		resp.Version, resp.Kept = old.Current, true
+		return resp, nil
+	}
+
+	value, err := ctl.nextSecretValue(ctx, st, name, req.Body)
+	if err != nil {
+		return api.SetSecretResponse{}, err
+	}
+	cmd := state.PutSecret{Name: name, Value: value}
+	if !req.Body.NoRollout {
+		cmd = state.NewPutSecret(st, name, value)
+	}
+	if resp.Kept = value.Version == old.Current && len(cmd.Apps) == 0; resp.Kept {
+		resp.Version = old.Current
+		return resp, nil
+	}
+
+	res, err := tx.commit(ctx, state.Command{PutSecret: &cmd})
+	if err != nil {
+		return api.SetSecretResponse{}, err
+	}
+	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // a retried request: the state read above already has the change
+		resp.Version, cmd = old.Current, state.PutSecret{}
+	}
+	resp.Changes = append(resp.Changes, cmd.Changes(st)...)
+	if value.Version != old.Current && !req.Body.Rollback {
+		resp.BackupWarnings = admit.PasswordWarnings(st, name)
+	}
+	for app, version := range cmd.Apps {
+		resp.Versions[app] = version
+	}
+	return resp, nil
+}
+
+// checkSecretRequest validates a request to set a secret. No error quotes the value.
+func checkSecretRequest(name string, req api.SetSecretRequest) error {
+	if err := syntax.CheckName(name); err != nil {
+		return api.Errorf(api.CodeInvalid, "set secret: %v", err)
+	}
+	switch given := len(req.Value) > 0; {
+	case given == (req.Generate || req.Rollback), req.Generate && req.Rollback:
+		return api.Errorf(api.CodeInvalid, `set secret %s: want exactly one of "value", "generate" and "rollback"; a value is not empty`, name)
+	case len(req.Value) > state.MaxSecretBytes:
+		return api.Errorf(api.CodeInvalid, "set secret %s: the value has %d bytes, the limit is %d", name, len(req.Value), state.MaxSecretBytes)
+	}
+	return nil
+}
+
+// nextSecretValue returns the value that a request makes current.
+func (ctl *Control) nextSecretValue(ctx context.Context, st *state.State, name string, req api.SetSecretRequest) (state.SecretValue, error) {
+	old, exists := state.SecretsOf(st).Get(name)
+	current, _ := old.Value(old.Current)
+	target, kept := old.Value(cmp.Or(req.To, old.Previous()))
+	switch {
+	case req.Rollback && !exists:
+		return state.SecretValue{}, api.Errorf(api.CodeNotFound, "roll back secret %s: there is no such secret (ganglion secret list)", name)
+	case req.Rollback && !kept && req.To != 0:
+		return state.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: v%d is not kept (ganglion secret list)", name, req.To)
+	case req.Rollback && !kept:
+		return state.SecretValue{}, api.Errorf(api.CodeRejected,
+			"roll back secret %s: no value before v%d is kept; set the value that you want", name, old.Current)
+	case req.Rollback:
+		return state.SecretValue{Version: target.Version}, nil
+	case req.Generate:
+		req.Value = randomValue()
+	case exists && ctl.cfg.Vault.Equal(name, current, req.Value):
+		return state.SecretValue{Version: old.Current}, nil
+	}
+
+	sealer, err := ctl.cfg.Vault.Sealer(ctx, st)
+	if err != nil {
+		return state.SecretValue{}, err
+	}
+	value, err := sealer.Seal(name, old.Last+1, req.Value)
+	value.Generated, value.At = req.Generate, time.Now().Unix()
+	return value, err
+}
+
+// randomValue returns 32 random letters and digits, which need no quoting in a URL or a shell. They
+// hold 160 bits.
+func randomValue() []byte { return []byte(rand.Text() + rand.Text())[:32] }
+
+// rollbackSecret makes an earlier value of a secret current, and starts no rollout. Unlike setSecret, it is open to a token for a
+// project.
+func (ctl *Control) rollbackSecret(ctx context.Context, tx *transaction, req Named[api.SecretRollbackRequest]) (api.SetSecretResponse, error) {
+	st, err := tx.read(ctx)
+	if err == nil {
+		err = tx.caller.CheckSecretRollback(st, req.Name, req.Body.To)
+	}
+	if err != nil {
+		return api.SetSecretResponse{}, err
+	}
+	return ctl.setSecret(ctx, tx, Named[api.SetSecretRequest]{req.Name, api.SetSecretRequest{Rollback: true, To: req.Body.To, NoRollout: true}})
+}
+
+func (ctl *Control) deleteSecret(ctx context.Context, tx *transaction, name string) (api.ApplyResponse, error) {
+	return tx.change(ctx, state.Command{DeleteSecret: &state.DeleteSecret{Name: name}})
+}
+
+// getSecretValues returns the values of the secrets that the calling host's copies use.
+func (ctl *Control) getSecretValues(ctx context.Context, tx *transaction, req peerapi.SecretValuesRequest) ([]peerapi.SecretValue, error) {
+	if !tx.caller.IsHost(req.Host) {
+		return nil, api.Errorf(api.CodeDenied, "read secrets of host %s: only its own agent may", clip.Text(req.Host))
+	}
+	return ctl.cfg.Vault.Values(ctx, req.Host, req.Wanted)
+}
+
+// shareSecretKeys gives another Raft server the keys with which secrets are encrypted.
+func (ctl *Control) shareSecretKeys(_ context.Context, tx *transaction, req peerapi.SecretKeysRequest) (peerapi.SecretKeys, error) {
+	return ctl.cfg.Vault.Share(tx.caller.HostID, req)
+}
+
+// maxKeyIDs bounds the keys that one request makes a voter fetch.
+const maxKeyIDs = 16
+
+// fetchSecretKeys has this voter fetch the keys that encrypt secrets, and answers once it has them.
+func (ctl *Control) fetchSecretKeys(ctx context.Context, _ *transaction, req peerapi.FetchSecretKeys) (None, error) {
+	node := ctl.raft.Node()
+	switch {
+	case len(req.IDs) > maxKeyIDs:
+		return None{}, api.Errorf(api.CodeInvalid, "fetch the keys of secrets: %d keys, the limit is %d", len(req.IDs), maxKeyIDs)
+	case node == nil || !mesh.HasRecentLeaderContact(node.Status()):
+		return None{}, api.Errorf(api.CodeNoLeader, "fetch the keys of secrets at %s: it is not a voter in contact with the leader", ctl.self.Name)
+	case len(req.IDs) == 0:
+		req.IDs = state.SecretsOf(node.State()).Keys()
+	}
+	if err := ctl.cfg.Vault.Fetch(ctx, req.IDs); err != nil {
+		return None{}, api.Errorf(api.CodeRejected, "host %s: %v", ctl.self.Name, err)
+	}
+	return None{}, nil
+}
+
+// restoreSecrets prepares the secrets of a snapshot for a restore: those that the mesh lacks are re-encrypted with its
+// current key. It returns the resulting restore command, and the names of the secrets that could not be decrypted.
+func (ctl *Control) restoreSecrets(ctx context.Context, st *state.State, req wire.RestoreRequest) (state.Restore, []string, error) {
+	if len(req.Restore.Secrets) == 0 {
+		return req.Restore, nil, nil
+	}
+	if err := ctl.cfg.Vault.Fetch(ctx, state.SecretsOf(st).Keys()); err != nil && !secrets.IsLost(err) {
+		return req.Restore, nil, api.Errorf(api.CodeNoLeader, "restore: %v; nothing was changed; try again when all voters answer", err)
+	}
+	sealer, err := ctl.cfg.Vault.Sealer(ctx, st)
+	if err != nil {
+		return req.Restore, nil, err
+	}
+	restore, lost := req.Restore.WithSecrets(st, ctl.cfg.Vault.Readable, ctl.cfg.Vault.Reseal(sealer, req.SecretKeys))
+	return restore, lost, nil
+}
