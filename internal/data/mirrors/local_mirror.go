@@ -124,6 +124,9 @@ func (l *localMirror) setAssignment(o state.MirrorOrder) {
 	before := l.assignment
 	l.assignment = o
 	l.mu.Unlock()
+	if o.Home != before.Home { // the failures of the former home say nothing about the new one, which gets the whole failureGrace
+		l.updateStatus(func(obs *state.MirrorObs) { l.failingSince, obs.Why = time.Time{}, "" })
+	}
 	if o.Mirror != before.Mirror || o.Data != before.Data {
 		wakeup.Send(l.wakeRounds)
 	}
@@ -174,7 +177,10 @@ func (l *localMirror) report() state.MirrorObs {
 
 // runRounds updates the mirror again and again, with a wait in between, until ctx ends.
 func (l *localMirror) runRounds(ctx context.Context) {
-	for b := (backoff{}); ctx.Err() == nil; {
+	for b, home := (backoff{}), ""; ctx.Err() == nil; {
+		if now := l.currentAssignment().Home; now != home {
+			b, home = backoff{}, now
+		}
 		begun, first := time.Now(), l.report().Taken == 0
 		err := l.updateOnce(ctx)
 		l.awaitNextRound(ctx, b.nextWait(err, first, time.Since(begun), l.currentAssignment().Mirror.Every.Std()))

@@ -57,6 +57,8 @@ func newPair(t *testing.T) *pair {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if serve, err := p.home.MirrorUpdateHandler(p.order.Holder, db); err == nil {
 			serve.ServeHTTP(w, r)
+		} else {
+			http.Error(w, err.Error(), http.StatusForbidden)
 		}
 	}))
 	t.Cleanup(srv.Close)
@@ -282,6 +284,25 @@ func TestStoppedCopyIsNotMarkedMirroredIfItsLastSyncFails(t *testing.T) {
 	serve.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/", nil)) // the holder's request is cut off
 	if answer.Code == http.StatusOK || p.home.AllStoppedCopiesMirrored() {
 		t.Errorf("status %d; the home may shut down: %t", answer.Code, p.home.AllStoppedCopiesMirrored())
+	}
+}
+
+// After a failover, a holder may ask the new home before that has its assignments.
+func TestFailuresOfTheFormerHomeDoNotCountAgainstTheNewOne(t *testing.T) {
+	p := newPair(t)
+	mirror := p.holder.allLocalMirrors()[mirrorKeyOf(p.order)]
+	p.home.SetAssignments(state.HostAssignments{})
+	waittest.Until(t, "a refusal", func() bool { return p.round() != nil })
+	mirror.updateStatus(func(*state.MirrorObs) { mirror.failingSince = time.Now().Add(-time.Hour) })
+	if err := p.round(); err == nil || mirror.report().Why != "fetch it from host home: "+transfer.ErrNotAssigned.Error() {
+		t.Fatalf("after an hour of refusals: %v, reported as %q", err, mirror.report().Why)
+	}
+
+	moved := p.order
+	moved.Home = "successor"
+	mirror.setAssignment(moved)
+	if err := p.round(); err == nil || mirror.report().Why != "" {
+		t.Errorf("after the first refusal of the new home: %v, reported as %q", err, mirror.report().Why)
 	}
 }
 

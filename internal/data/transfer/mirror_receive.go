@@ -224,6 +224,8 @@ func postToHome(ctx context.Context, cfg UpdateConfig, last *savedState, header 
 		return nil, err
 	case http.StatusGone:
 		return nil, ErrNoSource
+	case http.StatusForbidden:
+		return nil, ErrNotAssigned
 	case http.StatusInsufficientStorage:
 		return nil, ErrSourceDiskFull
 	}

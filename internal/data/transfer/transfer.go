@@ -44,6 +44,10 @@ type Config struct {
 // Data is the name of the subdirectory of Config.Dir that holds the transferred files.
 const Data = "data"
 
+// ErrNotAssigned means that the home does not know this host as a holder. That is normal for a moment after the leader has
+// changed the home or the holders.
+var ErrNotAssigned = errors.New("that host has not yet learned from the leader that this host holds the mirror")
+
 // ErrNoSource means that the other host has no such directory.
 var ErrNoSource = errors.New("the directory does not exist there")
 
