@@ -26,10 +26,15 @@ const (
 	inspectEvery        = 15 * time.Second
 	inspectEveryPerHost = 100 * time.Millisecond
 	answerLifetime      = 3
+
+	// lackLifetime is how long a host's answer that it lacks something spares it the question before a copy's first start. It
+	// is short, because a user may just have installed the program.
+	lackLifetime = 3 * inspectTimeout
 )
 
 // Inspector asks hosts whether they can run the programs of apps. It asks only while the answer matters: for a user's
-// request, for the copies of a host that is out of service, and for the holders of mirrors. It is safe for concurrent use.
+// request, before the first start of a copy, for the copies of a host that is out of service, and for the holders of mirrors.
+// It is safe for concurrent use.
 type Inspector struct {
 	pool        *gossip.Pool
 	connections *mesh.HostConnections
@@ -37,7 +42,8 @@ type Inspector struct {
 
 	// These fields belong to the leader's loop.
 	calls     sync.WaitGroup
-	busy      atomic.Bool
+	busy      atomic.Bool // a periodic round is under way
+	vetting   atomic.Bool // the hosts of new copies are being asked
 	lastRound time.Time
 	leaving   map[string]bool // the hosts out of service whose apps the last round has covered
 	answered  map[string]bool // the same for the last round that has ended
@@ -209,7 +215,7 @@ func (i *Inspector) startRoundIfDue(ctx context.Context, st *state.State, leavin
 
 	i.lastRound = now
 	i.publish(now.Add(-answerLifetime * every))
-	requests := i.requestsFor(append(inquiriesOfHolders(st), state.Inquiry{Needs: st.NeedsOfCopiesOn(hosts...)})...)
+	requests := i.requestsFor(append(inquiriesOfData(st), state.Inquiry{Needs: st.NeedsOfCopiesOn(hosts...)})...)
 	if len(requests) == 0 {
 		i.answered = leaving
 		return
@@ -225,8 +231,9 @@ func (i *Inspector) startRoundIfDue(ctx context.Context, st *state.State, leavin
 	})
 }
 
-// inquiriesOfHolders asks each holder of a mirror about the mirror's app.
-func inquiriesOfHolders(st *state.State) (list []state.Inquiry) {
+// inquiriesOfData asks each holder of a mirror about the mirror's app. It asks all hosts about an app whose data was on a
+// removed host, because its remedies name one of them.
+func inquiriesOfData(st *state.State) (list []state.Inquiry) {
 	for app := range st.AppEntries() {
 		var holders []string
 		for _, home := range app.Homes {
@@ -236,6 +243,9 @@ func inquiriesOfHolders(st *state.State) (list []state.Inquiry) {
 		}
 		if len(holders) > 0 {
 			list = append(list, state.Inquiry{Needs: st.NeedsOfApp(app.Spec.Name), Hosts: holders})
+		}
+		if slices.ContainsFunc(app.Homes, st.DataHostIsGone) {
+			list = append(list, state.Inquiry{Needs: st.NeedsOfApp(app.Spec.Name)})
 		}
 	}
 	return list

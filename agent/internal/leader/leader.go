@@ -85,6 +85,7 @@ type Leader struct {
 	budget         *actionBudget
 	programs       *programReader
 	inspector      *Inspector
+	departures     *departureAnnouncer
 	timers         plannerTimers
 	permittedStops permittedCopyStops
 	lastDecision   atomic.Pointer[planner.Decision]     // the last decision of the current term
@@ -116,6 +117,7 @@ func New(cfg Config) *Leader {
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
 	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[state.PackagedProgram]*programRead{}}
 	l.inspector = &Inspector{pool: m.Pool, connections: m.Links, changed: l.reports.announceChange, answers: map[question]answer{}}
+	l.departures = &departureAnnouncer{pool: m.Pool, log: l.log}
 	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
@@ -213,6 +215,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
 	defer l.inspector.calls.Wait()
+	defer l.departures.calls.Wait()
 	defer l.programs.endTerm()
 	defer endTerm()
 
@@ -319,6 +322,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 	l.publisher.emitMemberChanges(members, st)
 	frozen := l.cfg.Freeze.FreezeState()
 	l.forgetRemovedHostFailures(st)
+	l.departures.announce(st, members)
 	obs := l.observe(st, members, frozen, now)
 	if obs.Settled {
 		l.reachability.Store(l.reports.assessReachability(st, obs, now))
@@ -360,6 +364,9 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 	}
 
 	commands := d.Commands
+	if l.inspector.vetNewCopies(ctx, st, d, now) {
+		commands = nil
+	}
 	// Put the maintenance command before the planner's commands. It is valid only at the current revision, which each of
 	// those would advance.
 	if set := planner.Maintain(st, obs).Set; set != nil {
