@@ -10,7 +10,7 @@ import (
 // WhyNoOtherHostFits returns why no other host would take a copy now; empty if one would.
 func WhyNoOtherHostFits(s *state.State, obs state.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newMassFailureGate(view)}
+	sc := newScheduler(view)
 	for _, a := range view.apps {
 		i, ok := findCopy(a.copies, key.N)
 		if a.Spec.Name != key.App || !ok {

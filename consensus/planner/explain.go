@@ -17,7 +17,7 @@ type HostFitResult struct {
 // now. It returns nil for an app that does not exist.
 func Explain(s *state.State, obs state.Observations, key topology.CopyKey) []HostFitResult {
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newMassFailureGate(view)}
+	sc := newScheduler(view)
 	for _, a := range view.apps {
 		if a.Spec.Name == key.App {
 			return sc.explain(a, key)

@@ -3,7 +3,9 @@ package planner
 import (
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // frozenWhy is the reason shown for a change that a freeze blocks.
@@ -30,4 +32,22 @@ func (a *appPlan) markFrozen(st *topology.AppStatus) {
 		st.Why += "; "
 	}
 	st.Why += frozenWhy
+}
+
+// frozenPartOf returns the part of a freeze that concerns a previewed change, or nil.
+func frozenPartOf(s *state.State, freeze state.Freeze, w state.WhatIf) *topology.Frozen {
+	if freeze.All {
+		return &topology.Frozen{Mesh: true}
+	}
+	leaves := func(p state.Placement) bool {
+		return slices.Contains(w.Lose, p.Host) || slices.Contains(w.Drain, p.Host)
+	}
+	apps := slices.DeleteFunc(slices.Clone(freeze.Apps), func(name string) bool {
+		declared := w.Put != nil && slices.ContainsFunc(w.Put.Intents.Apps, func(app intent.App) bool { return app.Name == name })
+		return !declared && !slices.ContainsFunc(s.PlacementsOf(name), leaves)
+	})
+	if len(apps) == 0 {
+		return nil
+	}
+	return &topology.Frozen{Apps: apps}
 }

@@ -106,3 +106,22 @@ func TestScheduledJobOfAFrozenAppStartsOnceAfterTheThaw(t *testing.T) {
 		t.Fatalf("thawed, and the run is %+v", r)
 	}
 }
+
+func TestPlanOfAFrozenMeshMovesNothingAndSaysSo(t *testing.T) {
+	w := newHomeWorld(t, NewApp("web", 3), NewApp("db", 1, withData(""), pinnedTo("box1")))
+	w.obs.Freeze.All = true
+	update := &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 3, pinnedTo("box2"))}}.Normalize()}
+	for name, change := range map[string]WhatIf{"lose": {Lose: []string{"box1"}}, "drain": {Drain: []string{"box1"}}, "apply": {Put: update}} {
+		if p := Plan(w.State, w.obs, change); len(p.Moves) > 0 || p.Frozen == nil || !p.Frozen.Mesh || !p.Converged {
+			t.Errorf("%s: %+v", name, p)
+		}
+	}
+	if p := Plan(w.State, w.obs, WhatIf{Drain: []string{"box1"}}); len(p.Stops) != 1 || p.Stops[0].Copy != db0 {
+		t.Errorf("after the thaw, the drain stops %+v", p.Stops)
+	}
+
+	w.obs.Freeze = Freeze{Apps: []string{"db"}}
+	if p := Plan(w.State, w.obs, WhatIf{Lose: []string{"box2"}}); len(p.Moves) == 0 || p.Frozen != nil {
+		t.Errorf("with a freeze of an app on another host: %+v", p)
+	}
+}

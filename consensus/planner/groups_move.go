@@ -471,10 +471,9 @@ func (v *meshView) groupRecoveryBlocker(g *appGroup, recovered topology.CopyKey,
 }
 
 func (v *meshView) noRecoverySourceReason(h state.CopyDataLocation, why, to string) string {
-	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
-	// Clearing this flag removes --restore from the suggested fixes. That option would affect the whole group, not just
-	// this one.
-	r.Stranded = false
+	r := newScheduler(v).recoveryOf(v.app(h.App), h.Home, userRequest{host: to, leavesAHome: true})
+	// Waiting for files would affect the whole group, and not just this member.
+	r.Remedies = slices.DeleteFunc(r.Remedies, func(remedy topology.Remedy) bool { return remedy.Action == topology.RemedyAwaitFiles })
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 

@@ -134,7 +134,7 @@ func TestRestoredPerHostAppStartsEmptyOnlyIfConfirmed(t *testing.T) {
 		w.Must(Command{Restore: new(saved.AdaptedToMesh(w.State))})
 		w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
 		w.settle()
-		if why, st := w.why("agent"); waits != (st.Ready == 0 && len(st.Copies) == 3 && st.State != AppSteady && strings.Contains(why, "move agent/0 HOST --empty")) {
+		if why, st := w.why("agent"); waits != (st.Ready == 0 && len(st.Copies) == 3 && st.State != AppSteady && strings.Contains(why, "move agent/0 box2 --empty")) {
 			t.Fatalf("on_loss = %s: %+v", onLoss, st)
 		}
 		for n := 0; waits && n < 3; n++ {
@@ -170,7 +170,7 @@ func TestRenumberedCopyKeepsItsData(t *testing.T) {
 	}
 	w.Must(Command{RemoveHost: &RemoveHost{Name: home.Host, ID: home.HostID}})
 	w.settle()
-	if why, st := w.why("db"); st.Ready != 0 || st.Copies[0].NoPlace == "" || !strings.Contains(why, "ganglion move db/1 HOST --empty") {
+	if why, st := w.why("db"); st.Ready != 0 || st.Copies[0].NoPlace == "" || !strings.Contains(why, "ganglion move db/1 box3 --empty") {
 		t.Errorf("after the removal of its host: %+v", st)
 	}
 }

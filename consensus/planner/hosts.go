@@ -19,7 +19,7 @@ type DataEvacuationPlan struct {
 // and not retried, because each attempt stops its copy.
 func PlanDataEvacuation(s *state.State, obs state.Observations, host string) (plan DataEvacuationPlan) {
 	view := newMeshView(s, obs)
-	sc, source := &scheduler{view, newMassFailureGate(view)}, view.byName[host]
+	sc, source := newScheduler(view), view.byName[host]
 	moves, stay := sc.evacuate(source, true) // accept a risk to app quorums: too few hosts may be left, and an alert reports it
 	for _, a := range view.apps {
 		for _, c := range a.copies {

@@ -33,7 +33,7 @@ func Maintain(s *state.State, obs state.Observations) MaintenanceDecision {
 	if !obs.Settled {
 		return MaintenanceDecision{Host: name, Waits: "the hosts have yet to report to the new leader"}
 	}
-	p := &maintenancePlanner{view: view, scheduler: &scheduler{view, newMassFailureGate(view)}, maintenance: m, host: view.byName[name]}
+	p := &maintenancePlanner{view: view, scheduler: newScheduler(view), maintenance: m, host: view.byName[name]}
 	p.scheduler.markCopiesWithNoHost()
 	p.maintenance.Host = name
 	return p.plan()

@@ -17,7 +17,7 @@ func PlanMaintenance(s *state.State, obs state.Observations, c state.BeginMainte
 	}
 
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newMassFailureGate(view)}
+	sc := newScheduler(view)
 	var reasons []string
 	refused := map[string][]string{}
 	for _, name := range view.maintenanceOrder(c.Step, c.Hosts) {

@@ -180,7 +180,7 @@ const mirrorReserve = 64 << 20
 // chooseHolder returns the best additional host for a mirror, or nil, and reports whether that host has enough free
 // space. Enough space matters most, followed by having restic if backups need it. Next it prefers hosts that suit a
 // failover: those that may run the app, then those that already mirror apps deployed with it. Remaining ties go to a
-// different failure domain, and then to the most free space per mirror.
+// different failure domain, then to a host that could run the copy right now, and then to the most free space per mirror.
 func (p *mirrorPlanner) chooseHolder(a *appPlan, home state.Home, taken []string) (best *hostPlan, fits bool) {
 	needsRestic := slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
@@ -192,17 +192,18 @@ func (p *mirrorPlanner) chooseHolder(a *appPlan, home state.Home, taken []string
 		need += size
 	}
 
-	var bestScore [7]int
+	var bestScore [8]int
 	for _, h := range p.view.hosts {
 		if !h.mayHoldMirror() || !a.allowsMirrorOn(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
 			continue
 		}
 		p.countMirrors()
-		score := [7]int{
+		score := [8]int{
 			countIf(h.obs.Free != 0 && h.obs.Free < need), countIf(needsRestic && !h.obs.Restic),
 			countIf(slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return a.fit(h).refused != "" })),
 			countIf(!p.mirrorsByAppSet[appSetMirrorKey{a.Set, home.Host, h.Name}]),
 			countIf(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]),
+			countIf(!p.view.takesRecovery(a, home, h)),
 			-bits.Len64(uint64(h.obs.Free) / uint64(p.mirrorCounts[h.Name]+1)), p.mirrorCounts[h.Name],
 		}
 		if best == nil || slices.Compare(score[:], bestScore[:]) < 0 {

@@ -197,22 +197,21 @@ func timeFromMillis(ms int64) time.Time {
 }
 
 // lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
-// over, or what a user can do. remedies is the end of that status that lists commands.
+// over, or what a user can do. remedies is the end of that suffix that has the text of the recovery.
 func (sb *statusBuilder) lostDataHostHint(a *appPlan, home state.Home) (hint, remedies string) {
+	recovery := sb.recoveryOf(a, home)
 	if holder, newest := sb.view.newestMirror(a, home); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()
-		why := sb.view.failoverRefusal(a, home)
-		if why == "" {
+		switch why := sb.view.failoverRefusal(a, home); {
+		case why != "":
+			hint = "; on_loss waits for you, because " + why
+		case slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return a.frozen }):
+			hint = "; on_loss waits for ganglion thaw"
+		case recovery.NoHost == "":
 			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, home.Host, m.LostAfter), ""
 		}
-		hint = "; on_loss waits for you, because " + why
 	}
-	r := sb.scheduler.dataLossRemedies(a, home)
-	if r.Stranded { // dataWaitReason already lists the remedies
-		return hint, r.String()
-	}
-	r.Empty = false
-	return hint + r.String(), r.String()
+	return hint + recovery.String(), recovery.String()
 }
 
 // LastBackups returns the time of each copy's last backup in a backup target, as the hosts report it. For a host that

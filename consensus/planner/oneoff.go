@@ -67,7 +67,7 @@ func chooseOneOffHost(s *state.State, obs state.Observations, app state.App) (o 
 	}
 
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newMassFailureGate(view)}
+	sc := newScheduler(view)
 	for _, a := range view.apps {
 		if a.Spec.Name != o.App {
 			continue

@@ -72,9 +72,7 @@ func QuorumRiskWarningForMove(s *state.State, obs state.Observations, key topolo
 // quorumSafeHost returns a host that could take copy n, and whose failure would then not break the app's quorum. It returns
 // "" if there is none.
 func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
-	need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
-	need.home, need.requestedHost, need.moving = nil, "", true
-	if to := sc.choose(need); to != nil && !a.risksQuorumOn(n, to) {
+	if to := sc.chooseRecoveryHost(a, state.Home{N: n}); to != nil && !a.risksQuorumOn(n, to) {
 		return to.Name
 	}
 	return ""

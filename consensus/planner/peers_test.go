@@ -129,8 +129,8 @@ func TestEmptyStartIsSuggestedOnlyIfNoOtherAppLosesData(t *testing.T) {
 		w.settle()
 		w.lose(w.hostOf("saver"))
 
-		list := RemediesFor(w.State, w.obs, CopyKey{App: "saver"}, "box3").Ordered()
-		if len(list) != 1 || !strings.HasSuffix(list[0].Command, "--empty") || (list[0].Harm == HarmNone) != (with == nil) {
+		list := RemediesFor(w.State, w.obs, CopyKey{App: "saver"}, "box3").Remedies
+		if len(list) != 1 || !strings.HasSuffix(list[0].Command(), "--empty") || (list[0].Harm() == HarmNone) != (with == nil) {
 			t.Errorf("with %q the remedies are %+v", with, list)
 		}
 	}

@@ -71,7 +71,7 @@ func TestAntiAffinityIsSymmetric(t *testing.T) {
 	w.Put(NewApp("db", 3))
 	w.settle()
 	w.wantHosts("db", "box1 box1 box1")
-	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "api"}, "box1"); why != "with a copy of db, which api avoids" {
+	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "api"}, "box1"); !strings.HasPrefix(why, "with a copy of db, which api avoids; ") {
 		t.Errorf("a move to the host of db: %q", why)
 	}
 	w.lose("box1")
@@ -141,7 +141,7 @@ func TestAntiAffinityAvoidsTheHostWithTheDataOfAnAppScaledToZero(t *testing.T) {
 	w := newHomeWorld(t, db(1))
 	w.Put(db(0), NewApp("web", 3, avoiding("db")))
 	w.settle()
-	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "web"}, "box1"); why != "with the data of db, which web avoids" {
+	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "web"}, "box1"); !strings.HasPrefix(why, "with the data of db, which web avoids; ") {
 		t.Errorf("a move to the home of db: %q", why)
 	}
 	w.Put(db(1))

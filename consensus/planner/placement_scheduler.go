@@ -35,6 +35,8 @@ type scheduler struct {
 	gate *massFailureGate
 }
 
+func newScheduler(view *meshView) *scheduler { return &scheduler{view, newMassFailureGate(view)} }
+
 // choose returns the best host for a copy, or nil.
 func (sc *scheduler) choose(n *placementRequest) *hostPlan {
 	if n.ranking.isValidFor(sc.view, n) {

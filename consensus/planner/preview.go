@@ -56,8 +56,17 @@ func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) Sim
 		preview.Groups = groupMemberNames(sim.state, w.Put.Intents.Apps)
 	}
 	if len(w.Lose) > 0 {
-		preview.RecoverOn = sim.recoveryHosts(w.Lose)
+		preview.Recoveries, preview.RecoverOn = sim.recoveries(w.Lose)
 		preview.Warnings = append(preview.Warnings, warnOfUnfitHolders(s, obs, w.Lose)...)
+	}
+
+	// A drain goes on after the thaw, so a user must still learn which copies it stops.
+	if preview.Frozen = frozenPartOf(s, obs.Freeze, w); preview.Frozen != nil && len(w.Drain) > 0 {
+		thawed := obs
+		thawed.Freeze = state.Freeze{}
+		if sim, err := simulate(s, thawed, w, nil); err == nil {
+			preview.Stops = sim.copiesStoppedByDrain(s)
+		}
 	}
 
 	// If copies stay on the lost hosts, the preview also shows the effect of removing those hosts.
@@ -152,33 +161,39 @@ func (sim *simulation) summarizeFinalState(initial *state.State) topology.Rest {
 	return out
 }
 
-// recoveryHosts suggests, by copy, a host on which to recover each copy whose data is on a lost host
-// (Preview.RecoverOn).
-func (sim *simulation) recoveryHosts(lost []string) map[string]string {
-	view, hosts := newMeshView(sim.state, sim.obs), map[string]string{}
-	sc := &scheduler{view, newMassFailureGate(view)}
-	for _, a := range view.apps {
+// recoveries returns, by copy, the ways to start each copy whose data is on a lost host, and the host that they name.
+func (sim *simulation) recoveries(lost []string) (all map[string]topology.Recovery, hosts map[string]string) {
+	sc := newScheduler(newMeshView(sim.state, sim.obs))
+	all, hosts = map[string]topology.Recovery{}, map[string]string{}
+	for _, a := range sc.view.apps {
 		for _, h := range a.Homes {
 			if !slices.Contains(lost, h.Host) {
 				continue
 			}
-			if r := sc.dataLossRemedies(a, h); r.Host != "" {
-				hosts[r.Copy.String()] = r.Host
+			recovery := sc.recoveryOf(a, h, userRequest{})
+			all[a.copyKey(h).String()] = recovery
+			if i := slices.IndexFunc(recovery.Remedies, func(r topology.Remedy) bool { return r.Host != "" }); i >= 0 && recovery.NoHost == "" {
+				hosts[recovery.Remedies[i].Copy.String()] = recovery.Remedies[i].Host
 			}
 		}
 	}
-	return hosts
+	return all, hosts
 }
 
-// stuckOnDrainingHosts lists the copies that remain on a draining host because too few other copies are healthy, not for lack of a
-// host.
+// stuckOnDrainingHosts lists the copies that remain on a draining host because of a freeze, or because too few other copies
+// are healthy, and not for lack of a host.
 func (sim *simulation) stuckOnDrainingHosts(missed map[topology.CopyKey]bool) (list []topology.Unplaced) {
 	for _, h := range sim.state.Hosts() {
 		if h.Drain == topology.DrainNone || !sim.obs.Hosts[h.Name].Alive {
 			continue
 		}
 		for p := range sim.state.EachPlacementOn(h.Name) {
-			if !missed[p.Key()] {
+			switch app, _ := sim.state.AppEntry(p.App); {
+			case missed[p.Key()]:
+			case sim.obs.Freeze.Covers(p.App) && !app.Spec.PerHost:
+				list = append(list, topology.Unplaced{Copy: p.Key(), Reason: "stays on " + h.Name + " although host " + h.Name + " is being emptied; " + frozenWhy})
+			case app.Spec.PerHost && (sim.obs.Freeze.All || len(sim.obs.Freeze.Apps) > 0): // it leaves last, and Rest.Stops has it
+			default:
 				list = append(list, topology.Unplaced{
 					Copy: p.Key(), Reason: fmt.Sprintf("stays on %s although host %s is being emptied: too few other copies of %s would be well for it to stop",
 						h.Name, h.Name, p.App),
@@ -197,7 +212,7 @@ func (sim *simulation) copiesStoppedByDrain(initial *state.State) (stoppedCopies
 		}
 		for p := range initial.EachPlacementOn(h.Name) {
 			if app, ok := sim.state.AppEntry(p.App); ok && app.Spec.PerHost && !p.Surge && !p.Stopped {
-				stoppedCopies = append(stoppedCopies, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)"})
+				stoppedCopies = append(stoppedCopies, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)", PerHost: true})
 			}
 		}
 		for _, u := range sim.last.Stays {
@@ -240,6 +255,8 @@ func (sim *simulation) downReason(app *state.AppEntry, host string) string {
 		return "it is the copy of host " + host
 	case app.Spec.Disconnect.Policy == intent.DisconnectKeep:
 		return fmt.Sprintf("%s says disconnect = keep: it waits for host %s", app.Spec.Name, host)
+	case sim.obs.Freeze.Covers(app.Spec.Name):
+		return frozenWhy
 	case sim.last.Held != "":
 		return "nothing moves by itself"
 	default:

@@ -22,7 +22,7 @@ func EstimateUpdateAvailability(s *state.State, obs state.Observations, w state.
 		return nil
 	}
 	view := newMeshView(sim.state, sim.obs)
-	(&scheduler{view, newMassFailureGate(view)}).markCopiesWithNoHost()
+	newScheduler(view).markCopiesWithNoHost()
 	for _, spec := range apps {
 		if left, ok := view.app(spec.Name).estimateUpdateAvailability(); ok {
 			estimates = append(estimates, left)

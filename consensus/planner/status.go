@@ -27,8 +27,8 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 	// Deciding has modified the planner's view of the mesh, so build the statuses from a fresh view.
 	view := newMeshView(s, obs)
 	view.showDataDetails = true
-	sc := &scheduler{view, newMassFailureGate(view)}
-	sb := statusBuilder{view, sc}
+	sc := newScheduler(view)
+	sb := statusBuilder{view, sc, map[topology.CopyKey]topology.Recovery{}, dataStuckOnCordonedHosts(view)}
 	sc.markCopiesWithNoHost()
 	sb.markCopiesUnableToLeave(decision)
 	groups := groupStatus(decided.view, view)
@@ -56,6 +56,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 		a.addMigrationHint(st)
 		a.addFailedCopy(st)
 		a.addChangedDataHint(st)
+		a.addRollbackRefusal(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
@@ -75,6 +76,9 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 type statusBuilder struct {
 	view      *meshView
 	scheduler *scheduler
+
+	recoveries          map[topology.CopyKey]topology.Recovery // cached results of recoveryOf
+	staysOnCordonedHost map[topology.CopyKey]string
 }
 
 func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failoverBlockedReason string) topology.AppStatus {
@@ -202,8 +206,10 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
 		}
-		if cs.GaveUp {
-			o.Why += "; it is never restarted; to run it again: " + phrase.FormatCommand("start", cs.ID)
+		if c.isStoppedByUser() && o.State == topology.CopyStopped && !a.IsJob() {
+			o.Why = "stopped; start it with: " + c.startCommand()
+		} else if cs.GaveUp {
+			o.Why += "; it is never restarted; to run it again: " + c.startCommand()
 		}
 		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.IsLeavingAfterFailures() || a.failingCopyMoveReason(c) != "") {
 			cs.Why = o.Why + "; " + why // show why the copy fails first, and then why it cannot move
@@ -230,6 +236,24 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		cs.State = topology.CopyPending
 	}
 	return cs
+}
+
+// startCommand returns the command that starts a copy. A copy of a stopped app starts only with the whole app.
+func (c *copyPlan) startCommand() string {
+	if c.app.Stopped {
+		return phrase.FormatCommand("start", c.App)
+	}
+	return phrase.FormatCommand("start", c.Key().String())
+}
+
+// addRollbackRefusal says in the status of a held app why it cannot be rolled back, if that is so.
+func (a *appPlan) addRollbackRefusal(st *topology.AppStatus) {
+	if _, kept := a.Versions[a.DefaultRollbackVersion()]; st.State != topology.AppHeld || !kept {
+		return
+	}
+	if err := a.CheckRollback(a.DefaultRollbackVersion()); err != nil {
+		st.NoRollback = "cannot " + err.Error()
+	}
 }
 
 // appState returns an app's state and the reason for it. An app is steady only if its rollout has finished and all desired

@@ -78,9 +78,9 @@ func (sc *scheduler) dataWaitReason(n *placementRequest) string {
 	}
 	switch {
 	case h == nil && n.home.DataIsInOtherMesh():
-		return fmt.Sprintf("waits for %s and is of the former mesh%s", host, sc.dataLossRemedies(n.app, *n.home))
+		return "waits for " + host + " and is of the former mesh"
 	case h == nil:
-		return fmt.Sprintf("waits for %s and was removed from the mesh%s", host, sc.dataLossRemedies(n.app, *n.home))
+		return "waits for " + host + " and was removed from the mesh"
 	case !h.obs.Alive:
 		return "waits for " + host
 	}

@@ -94,12 +94,9 @@ func LeftoverDataWarnings(s *state.State, obs state.Observations, decls intent.I
 		}
 		for _, n := range slices.Sorted(maps.Keys(byCopy)) {
 			k := pickDataToRestore(byCopy[n])
-			undelete := state.Remedy{
-				If: "you want that app back", Does: "replace all data of " + k.Copy.String() + " after the apply",
-				Command: k.RestoreCommand(), Harm: topology.HarmData,
-			}
-			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app; %s",
-				k.Copy, k.Host, formatDataSizeAndAge(k, obs.Now), undelete.FullAdviceText()))
+			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app; "+
+				"only if you want that app back, to replace all data of %[1]s after the apply: %[4]s",
+				k.Copy, k.Host, formatDataSizeAndAge(k, obs.Now), k.RestoreCommand()))
 		}
 	}
 	return warnings

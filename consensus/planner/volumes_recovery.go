@@ -233,6 +233,8 @@ func (a *appPlan) placementRequestForRecovery(home state.Home) *placementRequest
 func (a *appPlan) recoveryRefusal(home state.Home, target *hostPlan) string {
 	c := a.copyByNumber(home.N)
 	switch {
+	case a.group != nil && len(a.group.copies()) == 0 && target != a.group.currentHost:
+		return cmp.Or(a.group.recoveryRefusal(target), a.group.whyDoesNotFitOn(target, true))
 	case a.group != nil:
 		return a.group.recoveryRefusal(target)
 	case target.obs.BelowFloor():
@@ -243,19 +245,50 @@ func (a *appPlan) recoveryRefusal(home state.Home, target *hostPlan) string {
 	return target.refusal(a.placementRequestForRecovery(home))
 }
 
-// chooseRecoveryHost chooses the host on which to restore a copy. It tries the preferred host first, and returns nil if no host is
+// chooseRecoveryHost chooses the host on which to restore a copy. It tries the preferred hosts first, and returns nil if no host is
 // suitable.
-func (sc *scheduler) chooseRecoveryHost(a *appPlan, home state.Home, preferred string) *hostPlan {
-	taken := sc.view.hostsOfOtherCopies(a, home)
-	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(home, to) == "" {
-		return to
+func (sc *scheduler) chooseRecoveryHost(a *appPlan, home state.Home, preferred ...string) *hostPlan {
+	if g := a.group; g != nil && len(g.moves) > 0 && g.representativeTransfer().RestoresSavedData() {
+		preferred = append([]string{g.representativeTransfer().To}, preferred...) // another host would cancel the recovery of the other members
 	}
+	if a.Spec.PerHost {
+		preferred = append(slices.Clone(preferred), home.Host)
+	}
+	for _, name := range preferred {
+		if to := sc.view.byName[name]; to != nil && sc.view.takesRecovery(a, home, to) {
+			return to
+		}
+	}
+
+	var best *hostPlan
 	if a.group != nil {
-		return sc.bestOtherHost(a.group)
+		best = sc.bestOtherHost(a.group)
+	} else {
+		n := a.placementRequestForRecovery(home)
+		n.avoidHosts = sc.view.hostsOfOtherCopies(a, home)
+		best = sc.choose(n)
 	}
-	n := a.placementRequestForRecovery(home)
-	n.avoidHosts = append(n.avoidHosts, taken...)
-	return sc.choose(n)
+	if best == nil || !sc.view.takesRecovery(a, home, best) {
+		return nil
+	}
+	return best
+}
+
+// noRecoveryHostReason returns why chooseRecoveryHost has found no host.
+func (sc *scheduler) noRecoveryHostReason(a *appPlan, home state.Home) string {
+	switch g := a.group; {
+	case a.Spec.PerHost && !sc.view.state.DataHostIsGone(home):
+		return "it is the copy of host " + home.Host + " (per_host)"
+	case len(sc.view.hostsOfOtherCopies(a, home)) > 0:
+		return "its app has one copy on each host, and no host without a copy takes it; join another host"
+	case g != nil:
+		return sc.summarizeRefusals(g.currentHost, func(h *hostPlan) hostRefusal { return g.findRefusal(h, len(g.copies()) == 0) })
+	}
+	var lostHome *hostPlan
+	if h := sc.view.hostStoringData(&home); h != nil && !h.obs.Alive {
+		lostHome = h
+	}
+	return sc.whyOtherHostsRefuse(a.placementRequestForRecovery(home), lostHome)
 }
 
 // hostsOfOtherCopies returns the hosts that have the data of the other copies of a per-host app.
@@ -273,7 +306,7 @@ func (v *meshView) hostsOfOtherCopies(a *appPlan, home state.Home) (hosts []stri
 // unsuitable, the scheduler picks another.
 func ResolveRecoveryRequest(s *state.State, obs state.Observations, request state.MoveCopy) (state.MoveCopy, error) {
 	view := newMeshView(s, obs)
-	a := view.app(request.App)
+	sc, a := newScheduler(view), view.app(request.App)
 	if a == nil {
 		return request, errors.New("there is no such app")
 	}
@@ -288,31 +321,21 @@ func ResolveRecoveryRequest(s *state.State, obs state.Observations, request stat
 			return request, fmt.Errorf("host %s answers and has newer data; leave --from-mirror out", h.Host)
 		}
 		if newest.Taken == 0 {
-			return request, errors.New(noMirrorReason(view, h) + view.dataLossRemedies(a, h, request.Host).String())
+			return request, errors.New(noMirrorReason(view, h) + sc.recoveryOf(a, h, userRequest{host: request.Host, leavesAHome: true}).String())
 		}
 		request.Source = restoreSourceFromMirror(holder, newest)
 	}
 
-	if g := a.group; g != nil && request.Host == "" && len(g.moves) > 0 && g.representativeTransfer().RestoresSavedData() {
-		request.Host = g.representativeTransfer().To
-	}
 	if to := view.byName[request.Host]; to != nil {
 		if why := a.recoveryRefusal(h, to); why != "" {
-			return request, fmt.Errorf("host %s is ruled out: %s", request.Host, why)
+			return request, fmt.Errorf("host %s is ruled out: %s%s", request.Host, why, sc.otherRecoveryHostAdvice(a, h, request.Source))
 		}
 		return request, nil
 	}
 
-	sc := &scheduler{view, newMassFailureGate(view)}
 	to := sc.chooseRecoveryHost(a, h, cmp.Or(request.Source.Holder.Host, h.Host))
-	if to == nil && len(view.hostsOfOtherCopies(a, h)) > 0 {
-		return request, errors.New("its app has one copy on each host, and no host without a copy takes it; join another host")
-	}
-	if to == nil && a.group != nil {
-		return request, errors.New("no host takes its " + a.group.String() + ": " + sc.whyOtherHostsRefuseGroup(a.group))
-	}
 	if to == nil {
-		return request, errors.New(sc.refusal(a.placementRequestForRecovery(h)))
+		return request, errors.New("no host can take it: " + sc.noRecoveryHostReason(a, h))
 	}
 	request.Host = to.Name
 	return request, nil

@@ -31,21 +31,15 @@ func RecoveryWarnings(s *state.State, obs state.Observations, request state.Move
 	if request.Source.Holder.ID != 0 {
 		out = append(out, view.mirrorWarnings(a, h, newest)...)
 	} else if !view.isDataAvailable(h) && newest.Taken > request.Source.Taken {
-		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, request.Host), timeFromMillis(newest.Taken))
+		fromMirror := topology.Remedy{Action: topology.RemedyMirror, Copy: key, Host: request.Host, Since: timeFromMillis(newest.Taken)}
 		out = append(out, fmt.Sprintf("%s is newer; %s", restoreSourceFromMirror(holder, newest), fromMirror))
 	}
 	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) &&
 		k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&
 		cmp.Or(compareLineages(k.Lineage, request.Source.Lineage), k.Written.Compare(timeFromMillis(request.Source.Taken))) > 0 {
-		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromNewerDataRemedy(k.RestoreCommand(), k.Written)))
+		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, keptDataRemedy(k)))
 	}
 	return out
-}
-
-// startFromNewerDataRemedy builds the advice that follows a "newer data exists" warning. It tells the user which command
-// restores that data instead.
-func startFromNewerDataRemedy(command string, taken time.Time) state.Remedy {
-	return state.Remedy{Does: "start from it", Command: command, Harm: topology.HarmWrites, Since: taken}
 }
 
 // mayStillWriteOnOldHost reports whether a copy or its group may still be writing to the old data, on a host that the mesh
@@ -82,8 +76,8 @@ func ClusteredAppRestoreWarnings(s *state.State, obs state.Observations, key top
 	if restoreSource.Dump != "" {
 		return []string{fmt.Sprintf("the peers of %s are ready, and may replicate the load of its dump; the whole cluster then lacks the later writes", key)}
 	}
-	restoreAll := state.Remedy{Does: "take the whole cluster back to its backup", Command: "ganglion backup restore " + key.App, Harm: topology.HarmWrites}
-	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
+	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; "+
+		"to take the whole cluster back to its backup, without the later writes: ganglion backup restore %s", key, key.App)}
 }
 
 // WarningsForComposeSiblings is used when a Compose service is restored from its mirror. It warns about other services of the project
@@ -92,6 +86,10 @@ func WarningsForComposeSiblings(s *state.State, obs state.Observations, recovery
 	view := newMeshView(s, obs)
 	a := view.app(recovery.App)
 	home, _ := a.DataLocation(recovery.N)
+	together := ""
+	if h := newScheduler(view).projectRecoveryHost(a, home, view.byName[recovery.Host]); h != nil {
+		together = "; to start both: " + topology.Remedy{Action: topology.RemedyMirror, Project: a.Set, Host: h.Name}.Command()
+	}
 	for _, other := range view.apps {
 		if a.Spec.Service == "" || other.Set != a.Set || slices.Contains(a.groupMembers(), other) {
 			continue
@@ -99,8 +97,7 @@ func WarningsForComposeSiblings(s *state.State, obs state.Observations, recovery
 		for _, h := range other.Homes {
 			if _, newest := view.newestMirror(other, h); h.Host == home.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
 				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(recovery.Source.Taken)).Abs().Round(time.Second)
-				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror",
-					other.copyKey(h), h.Host, apart, a.Set, recovery.Host))
+				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart%s", other.copyKey(h), h.Host, apart, together))
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -18,8 +19,8 @@ const showDataLossFor = 7 * 24 * time.Hour
 // addDataStatus adds the size, location and condition of each copy's data to the app's status.
 func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 	sb.addRemediesOfBorrowedVolume(a, st)
+	sb.addRemediesOfGroup(a, st)
 	if !a.KeepsData() {
-		sb.addRemediesOfGroup(a, st)
 		return
 	}
 	for _, home := range a.Homes {
@@ -48,10 +49,12 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 
 		sb.addMirrorStatus(a, home, &data, st)
 		sb.addRestoreCandidate(a, home, &data)
-		if !data.Available {
-			known := sb.view.dataLossRemedies(a, home, "")
-			data.Unsaved, data.SavedOn = known.Empty && !known.HasSavedData(), known.Away
+		if !data.Available && sb.view.obs.Settled {
+			first, _ := sb.view.dataToRecoverFirst(a, home)
+			saved := sb.view.savedDataOf(a, home)
+			data.Recovery, data.Unsaved, data.SavedOn = new(sb.recoveryOf(a, home)), first == a && !saved.exists(), saved.away
 		}
+		data.Stays = sb.staysOnCordonedHost[key]
 		data.Client = a.canSafelyDiscardVolumes(home)
 		data.Returns = sb.view.dataBeforeFailedDumpLoad(a, home).ID != ""
 
@@ -70,7 +73,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			}
 			// Replace the host's message, because only the leader knows which other hosts have data to restore from.
 			if data.Missing && cs.State == topology.CopyFailed {
-				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, home, home.Host).String()
+				st.Copies[i].Remedies = sb.recoveryOf(a, home).String()
 				st.Copies[i].Why = missingDataReason(home) + st.Copies[i].Remedies
 			}
 			if c := a.copyByNumber(home.N); c != nil && c.obs.LoadFailed && !data.Returns {
@@ -87,7 +90,35 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 	}
 }
 
-// addRemediesOfGroup adds the remedies for the data of a group to the copies of a member that has no data of its own.
+// recoveryOf returns the ways to start a copy whose data is unavailable. Each copy that waits for that data shows the same
+// ones. There are none until the hosts have reported to a new leader.
+func (sb *statusBuilder) recoveryOf(a *appPlan, home state.Home) topology.Recovery {
+	recovery, known := sb.recoveries[a.copyKey(home)]
+	if !known && sb.view.obs.Settled {
+		recovery = sb.scheduler.recoveryOf(a, home, userRequest{})
+		sb.recoveries[a.copyKey(home)] = recovery
+	}
+	return recovery
+}
+
+// dataStuckOnCordonedHosts returns, by copy, why data could not leave its cordoned host in a drain.
+func dataStuckOnCordonedHosts(v *meshView) map[topology.CopyKey]string {
+	// Evacuating reserves capacity, so it needs a view of its own.
+	scratch := sync.OnceValue(func() *scheduler { return newScheduler(newMeshView(v.state, v.obs)) })
+	reasons := map[topology.CopyKey]string{}
+	for _, h := range v.hosts {
+		if h.obs.Cordon == "" || !h.obs.Alive || !slices.ContainsFunc(v.apps, func(a *appPlan) bool { return a.KeepsData() && h.copiesByApp[a.Spec.Name] > 0 }) {
+			continue
+		}
+		_, stay := scratch().evacuate(scratch().view.byName[h.Name], false)
+		for _, u := range stay {
+			reasons[u.Copy] = u.Reason
+		}
+	}
+	return reasons
+}
+
+// addRemediesOfGroup adds the remedies for the data of a group to the copies that have no data of their own.
 func (sb *statusBuilder) addRemediesOfGroup(a *appPlan, st *topology.AppStatus) {
 	awaited := sb.view.dataThatGroupAwaits(a.group)
 	if len(awaited) == 0 || a.Stopped {
@@ -95,7 +126,8 @@ func (sb *statusBuilder) addRemediesOfGroup(a *appPlan, st *topology.AppStatus) 
 	}
 	hint, remedies := sb.lostDataHostHint(a.group.member(awaited[0].App), awaited[0].Home)
 	for i, c := range st.Copies {
-		if c.Host == "" && sb.view.obs.Settled || c.State == topology.CopyLost {
+		hasData := slices.ContainsFunc(a.Homes, func(h state.Home) bool { return a.KeepsData() && a.copyKey(h).String() == c.ID })
+		if !hasData && (c.Host == "" && sb.view.obs.Settled || c.State == topology.CopyLost) {
 			st.Copies[i].Why, st.Copies[i].Remedies = c.Why+hint, remedies
 		}
 	}
@@ -115,7 +147,7 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 		cause := fmt.Sprintf("volume %s has its files in the data of %s: %s", name, owner.copyKey(home), missingDataReason(home))
 		for i, c := range st.Copies {
 			if c.State == topology.CopyFailed {
-				st.Copies[i].Remedies = sb.view.dataLossRemedies(owner, home, home.Host).String()
+				st.Copies[i].Remedies = sb.recoveryOf(owner, home).String()
 				st.Copies[i].Why = cause + st.Copies[i].Remedies
 			}
 		}
@@ -166,31 +198,14 @@ func (sb *statusBuilder) dataTransferProgress(a *appPlan, home state.Home) *topo
 	case !sb.view.obs.Hosts[transfer.To].Alive:
 		o.Why = "waits for " + transfer.To + ", which is off"
 	case !sb.view.obs.Hosts[transfer.From].Alive && !transfer.Empty && !transfer.RestoresSavedData() && !o.Done:
-		o.Why = fmt.Sprintf("waits for %s, which has its data and is off; start that host%s", transfer.From, sb.view.dataLossRemedies(a, home, transfer.To))
+		o.Why = fmt.Sprintf("waits for %s, which has its data and is off; start that host%s", transfer.From,
+			sb.scheduler.recoveryOf(a, home, userRequest{host: transfer.To, leavesAHome: true}))
 	}
 	m := &topology.Moving{To: transfer.To, Bytes: o.Bytes, Total: o.Total, Stopped: transfer.Final, Why: o.Why}
 	if transfer.RestoresSavedData() {
 		m.From = transfer.Source.String()
 	}
 	return m
-}
-
-// WhyCopyCannotMoveTo returns why a host would refuse a copy that a user moves there, or "" if the host would take the copy.
-func WhyCopyCannotMoveTo(s *state.State, obs state.Observations, key topology.CopyKey, host string) string {
-	view := newMeshView(s, obs)
-	for _, a := range view.apps {
-		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.currentHost {
-			return a.group.whyDoesNotFitOn(h, false)
-		}
-		i, ok := findCopy(a.copies, key.N)
-		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
-			return h.refusal(a.placementRequestForMove(a.copies[i]))
-		}
-		if a.Spec.Name == key.App && !ok && state.BlockedByWorkerPolicy(s, key.App, host) { // the copy is not placed, so only its data would move
-			return "refused by " + optInRule
-		}
-	}
-	return ""
 }
 
 // placementRequestForMove returns a copy's requirements for the host that it moves to. It ignores where the copy's data is now,
@@ -206,7 +221,7 @@ func (a *appPlan) placementRequestForMove(c *copyPlan) *placementRequest {
 // never concentrates an app's copies so much that one host failure would break the app's quorum.
 func Evacuation(s *state.State, obs state.Observations, host string) (moves []state.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
-	return (&scheduler{view, newMassFailureGate(view)}).evacuate(view.byName[host], false)
+	return newScheduler(view).evacuate(view.byName[host], false)
 }
 
 // evacuate chooses new hosts for the copies that have their data on the source host. Unless allowQuorumRisk is set, it

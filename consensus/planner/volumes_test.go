@@ -270,7 +270,7 @@ func TestCopyWaitsAfterItsDataHostIsRemoved(t *testing.T) {
 	w.Must(Command{RemoveHost: &RemoveHost{Name: old, ID: "id-" + old}})
 	delete(w.obs.Hosts, old)
 	w.settle()
-	if why, _ := w.why("redis"); !strings.Contains(why, "ganglion move redis/0 HOST --empty") {
+	if why, _ := w.why("redis"); !strings.Contains(why, "ganglion move redis/0 "+w.other(old)+" --empty") {
 		t.Errorf("why %q", why)
 	}
 	to := w.other(old)

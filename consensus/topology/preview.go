@@ -26,8 +26,11 @@ type Preview struct {
 	IfRemoved *Rest `json:"if_removed,omitempty"`
 	// Singletons lists the singleton apps, each with its worst-case downtime after losing its host.
 	Singletons []Failover `json:"singletons,omitempty"`
-	// RecoverOn says where copies whose data is on a lost host could be restarted from a mirror. It maps copy names to host
-	// names. If no host can run a copy, the entry just shows where its mirror is stored.
+	// Frozen is set if a freeze holds back some of the change. The other fields, except Stops, show the mesh before the thaw.
+	Frozen *Frozen `json:"frozen,omitempty"`
+	// Recoveries holds, by copy, the ways to start the copies whose data is on a lost host.
+	Recoveries map[string]Recovery `json:"recoveries,omitempty"`
+	// RecoverOn has, by copy, the host that Recoveries names for it. A copy that no host takes has no entry.
 	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
@@ -193,6 +196,8 @@ type Down struct {
 	Copy   CopyKey `json:"copy"`
 	Host   string  `json:"host"`
 	Reason string  `json:"reason"`
+	// PerHost is set in Rest.Stops for the copy of a per-host app, which belongs to its host.
+	PerHost bool `json:"per_host,omitempty"`
 }
 
 // Capacity holds a host's total and free resources. A host that takes no copies has nothing

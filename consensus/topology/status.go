@@ -60,6 +60,8 @@ type AppStatus struct {
 	// ChangedData names the ways on for an update that is held, and whose failed version may have changed the data. Why ends
 	// with this text.
 	ChangedData string `json:"changed_data,omitempty"`
+	// NoRollback is why the leader would refuse to roll a held app back.
+	NoRollback string `json:"no_rollback,omitempty"`
 	// Ahead is set after this app was rolled back. It lists the other apps of the same apply that keep their new
 	// versions.
 	Ahead []string `json:"ahead,omitempty"`
@@ -253,7 +255,7 @@ type CopyStatus struct {
 	// DataWait is set if the copy is waiting for the host that has its data. It holds the message about that, which also
 	// appears in the Why field.
 	DataWait string `json:"data_wait,omitempty"`
-	// Remedies is the end of Why that lists the ways to start the copy without its present data. It is empty if there are none.
+	// Remedies is the end of Why that has the text of CopyData.Recovery, of the copy's own data or that of its group.
 	Remedies string `json:"remedies,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
@@ -337,6 +339,10 @@ type CopyData struct {
 	// Kept suggests kept data that could help to recover this copy. It is set if
 	// the copy's data is missing or unreachable, or if the directory may hold writes that the copy has lost.
 	Kept *KeptData `json:"kept,omitempty"`
+	// Recovery holds the ways to start the copy while its data is missing or out of reach. A leader of 0.6 does not set it.
+	Recovery *Recovery `json:"recovery,omitempty"`
+	// Stays is why the data could not leave its host in a drain. It is set only while that host is cordoned.
+	Stays string `json:"stays,omitempty"`
 	// Unsaved is set if the data is missing or out of reach, and the leader has found no mirror, backup or kept data that a
 	// start without data would pass over. SavedOn names a host that has such data, and does not answer.
 	Unsaved bool   `json:"unsaved,omitempty"`

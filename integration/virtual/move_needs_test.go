@@ -95,7 +95,7 @@ func TestCopyMovesOnlyToAHostThatHasItsProgram(t *testing.T) {
 			Run(t, Config{Hosts: 3, Surge: 1, Inspect: hosts.inspect}, func(t *testing.T, m *Mesh) {
 				home, others := startWorker(m, apps)
 				hosts.set(others...)
-				typeCommand(m, 1, `without the program "sleep"`, "move", "worker", others[0])
+				typeCommand(m, 1, `without the program "sleep"; no host can take it`, "move", "worker", others[0])
 				if code, _ := clitest.Run(t.Context(), m.Leader().Client, drainOf(home, apps)...); code == 0 || len(m.History().Spans) != len(apps) {
 					t.Fatalf("a drain has exited with %d, after the starts %+v", code, m.History().Spans)
 				}

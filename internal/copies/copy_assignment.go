@@ -71,7 +71,7 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 		assigned.target.Ended = (*workload.RunEnd)(p.Ended)
 	}
 	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
-		assigned.target.Stopped = "stopped; start it with: ganglion start " + assigned.id.String()
+		assigned.target.Stopped = "stopped on request"
 	}
 
 	assigned.spec = workload.Spec{

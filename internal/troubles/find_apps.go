@@ -128,7 +128,7 @@ func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Fail
 	switch {
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
-		if to := st.Rollout.From; to != "" && to != st.Version {
+		if to := st.Rollout.From; to != "" && to != st.Version && st.NoRollback == "" {
 			t.remedy = newRemedy("Fix it and apply it again, or go back:", "rollback", st.App)
 			t.remedy.action = &Action{
 				Label: "Roll back", Question: "Roll " + st.App + " back to version " + to + "?",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
@@ -36,19 +37,31 @@ func (f troubleFinder) findCordons() (out []finding) {
 }
 
 // addCopiesPinnedByData adds to a cordon finding the copies that stay on the host because their data is there. It also
-// suggests the drain command that moves them. If the host's disk or network is broken, the data cannot be moved, so that
-// suggestion is omitted. The copies then get separate findings with other advice.
+// suggests the drain command that moves them. That suggestion is omitted if a copy has no other host, or if the host's
+// disk or network is broken. In the last two cases, the copies get separate findings with other advice.
 func (f troubleFinder) addCopiesPinnedByData(cordonFinding *finding, h api.Host) {
 	var copies []string
+	movable, obstacle := false, ""
 	for _, st := range f.input.Apps {
-		copies = append(copies, copiesWithDataOn(st, h.Name)...)
+		for _, id := range copiesWithDataOn(st, h.Name) {
+			copies, movable = append(copies, id), movable || st.Kind != intent.KindPerHost && !st.Frozen
+		}
+		for _, d := range st.Data {
+			if d.Host == h.Name && d.Stays != "" && obstacle == "" {
+				obstacle = d.Copy + " cannot move: " + d.Stays + "."
+			}
+		}
 	}
 	if len(copies) == 0 {
 		return
 	}
 
 	cordonFinding.why = phrase.JoinSentences(cordonFinding.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
-	if cause := h.Cordon.Cause; cause == topology.CordonRule || cause == topology.CordonDiskFull {
+	switch cause := h.Cordon.Cause; {
+	case cause != topology.CordonRule && cause != topology.CordonDiskFull:
+	case obstacle != "":
+		cordonFinding.why = phrase.JoinSentences(cordonFinding.why, obstacle)
+	case movable:
 		cordonFinding.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:",
 			"drain", h.Name, "--move-data")
 		cordonFinding.remedy.harm = topology.HarmOutage

@@ -1,6 +1,7 @@
 package troubles
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -36,6 +37,8 @@ func (f troubleFinder) withMissingData(st topology.AppStatus, found []finding) [
 		t.remedy = f.remedyForMissingData(st, d)
 	case i >= 0:
 		t.remedy = f.copyRemedy(st, st.Copies[i])
+	default:
+		t.remedy = f.remedyWithoutCopy(st, d)
 	}
 
 	// The copy that is down for its data needs no second trouble with the same remedy.
@@ -48,9 +51,17 @@ func (f troubleFinder) remedyForMissingData(st topology.AppStatus, d topology.Co
 	if r := f.remedyForData(st, d); r != nil {
 		return r
 	}
-	if d.MissingVolume == "" || d.SavedOn != "" {
-		return newRemedy("See all ways to start it:", "status", st.App)
+	files, ok := findRemedy(d, topology.RemedyFiles)
+	if !ok || d.Recovery.SavedOn != "" {
+		return newRemedy(seeWaysAdvice, "status", st.App)
 	}
-	return newRemedy("Put its files back with ganglion cp BACKUP/. "+d.Copy+":"+d.MissingVolume+", or see "+
+	return newRemedy("Put its files back with ganglion cp BACKUP/. "+d.Copy+":"+files.Volume+", or see "+
 		phrase.FormatCommand("status", st.App)+" for other ways. Then start it on them:", "restart", d.Copy)
+}
+
+// remedyWithoutCopy returns the remedy for data of a removed host whose copy is not due to run, such as that of a job between
+// two runs.
+func (f troubleFinder) remedyWithoutCopy(st topology.AppStatus, d topology.CopyData) *remedy {
+	awaiting := topology.CopyStatus{ID: d.Copy, State: topology.CopyLost}
+	return cmp.Or(f.remedyForData(st, d), f.remedyWithoutSavedData(st, awaiting))
 }

@@ -145,6 +145,7 @@ func TestRestartThatFindsNoDataAdvisesTheMirrorOnce(t *testing.T) {
 	web.Rollout = topology.Rollout{Outcome: topology.OutcomeHeld, Reason: "web/0 on h1: its data is missing; to start from its mirror: " + restore}
 	web.Data[0].Missing, web.Data[0].Mirror.Host, web.Data[0].Mirror.Taken = true, "h3", now.Add(-time.Minute)
 	web.Data[0].MissingVolume = "data"
+	web.Data[0].Recovery = &topology.Recovery{Remedies: []topology.Remedy{{Action: topology.RemedyMirror, Copy: topology.CopyKey{App: "web"}, Host: "h3"}}}
 
 	expect(t, outline(in), "critical data-missing")
 	got := Diagnose(in, now).Troubles[0]
@@ -213,9 +214,11 @@ func TestLostHostAdviceListsAppStartBeforeMemberReplacement(t *testing.T) {
 	in := withoutH1()
 	db, web := &in.Apps[1], &in.Apps[2]
 	web.Quorum = &topology.QuorumStatus{MinReady: 1, Spare: "h3"}
-	db.Data = []topology.CopyData{{Copy: "db/0", Host: "h1", Backup: &topology.BackupStatus{Taken: now}}}
+	db.Data = []topology.CopyData{{Copy: "db/0", Host: "h1", Recovery: &topology.Recovery{
+		Remedies: []topology.Remedy{{Action: topology.RemedyBackup, Copy: topology.CopyKey{App: "db"}}},
+	}}}
 	expect(t, Diagnose(in, now).Troubles[0].Command, "ganglion backup restore db/0")
 
-	db.Data[0].Backup.Overwrites = true
+	db.Data[0].Recovery.Remedies = nil
 	expect(t, Diagnose(in, now).Troubles[0].Command, "ganglion remove h1 --force --replace")
 }

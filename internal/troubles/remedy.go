@@ -7,10 +7,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-const endFreezeAdvice = "End the freeze:"
+const (
+	endFreezeAdvice = "End the freeze:"
+	seeWaysAdvice   = "See all ways to start it:"
+)
 
 // copyRemedy returns the remedy for a copy that is not ready.
 func (f troubleFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
@@ -23,14 +27,16 @@ func (f troubleFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) 
 		return newRemedy(endFreezeAdvice, "thaw")
 	case fromData != nil:
 		return fromData
+	case c.Remedies != "" && !slices.ContainsFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Recovery != nil }):
+		return newRemedy(seeWaysAdvice, "status", st.App) // a leader of 0.6 gives its remedies only as text
 	case c.State == topology.CopyLost || c.WaitsFor != "":
 		return newRemedy("Bring host "+awaited+" back. If it is gone for good:", "remove", awaited, "--force")
 	case len(f.dataAwaitedBy(st, c)) > 0 && c.Host == "" || c.DataWait != "":
 		return f.remedyWithoutSavedData(st, c)
 	case c.Host == "" && st.AwaitedJob != "":
 		return newRemedy("It starts when job "+st.AwaitedJob+" has succeeded. See how that is:", "why", st.AwaitedJob)
-	case c.NoPlace != "" && len(st.Data) > 0:
-		return newRemedy("Declare the app so that its host fits, or move it with its data:", "move", c.ID, f.leastLoadedHost())
+	case c.NoPlace != "" && DataOf(st, c.ID).Available: // a copy that runs nowhere cannot move with its data
+		return newRemedy("Make room on host "+DataOf(st, c.ID).Host+", which has its data, or declare the app so that it fits there. The copies:", "status", st.App)
 	case c.NoPlace != "":
 		return newRemedy("Join a host that fits, or ask for less. The copies:", "status", st.App)
 	case c.State == topology.CopyFetching:
@@ -70,24 +76,36 @@ func (f troubleFinder) dataAwaitedBy(st topology.AppStatus, c topology.CopyStatu
 }
 
 // remedyWithoutSavedData returns the remedy for a copy whose data has no mirror, backup or kept data in reach. It advises a
-// start without data only if the leader has found that none exists.
+// start without data only if the leader does.
 func (f troubleFinder) remedyWithoutSavedData(st topology.AppStatus, c topology.CopyStatus) *remedy {
-	awaited := slices.DeleteFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Moving != nil })
-	if i := slices.IndexFunc(awaited, func(d awaitedData) bool { return d.SavedOn != "" }); i >= 0 {
-		d := awaited[i]
-		return newRemedy("Bring host "+d.SavedOn+" back, which has saved data of "+d.Copy+". If it is gone for good:", "remove", d.SavedOn, "--force")
+	awaited := slices.DeleteFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Moving != nil || d.Recovery == nil })
+	if i := slices.IndexFunc(awaited, func(d awaitedData) bool { return d.Recovery.SavedOn != "" }); i >= 0 {
+		host := awaited[i].Recovery.SavedOn
+		return newRemedy("Bring host "+host+" back, which has saved data of "+awaited[i].Copy+". If it is gone for good:", "remove", host, "--force")
 	}
-	if len(awaited) == 0 || !awaited[0].Unsaved {
-		return newRemedy(seeWhyAdvice, "why", st.App)
+	for _, d := range awaited {
+		if empty, ok := findRemedy(d.CopyData, topology.RemedyEmpty); ok {
+			return remedyOfLeader("If you have a backup, move it with --restore. To begin without the data:", empty)
+		}
 	}
+	return newRemedy(seeWhyAdvice, "why", st.App)
+}
 
-	host := f.leastLoadedHost()
-	if st.Group != nil && st.Group.To != "" { // another host would cancel the recovery of the other members
-		host = st.Group.To
+// findRemedy returns the leader's remedy with an action for some data, and reports whether there is one.
+func findRemedy(d topology.CopyData, action topology.RemedyAction) (topology.Remedy, bool) {
+	if d.Recovery != nil {
+		for _, r := range d.Recovery.Remedies {
+			if r.Action == action {
+				return r, true
+			}
+		}
 	}
-	r := newRemedy("If you have a backup, move it with --restore. To begin without the data:", "move", awaited[0].Copy, host, "--empty")
-	r.harm = topology.HarmData
-	return r
+	return topology.Remedy{}, false
+}
+
+// remedyOfLeader returns a remedy that the leader has computed, after the sentence that introduces it.
+func remedyOfLeader(advice string, r topology.Remedy) *remedy {
+	return &remedy{advice: advice, command: r.Command(), harm: r.Harm(), since: r.Since}
 }
 
 // recoveryRemedy returns the remedy for a copy that waits for the host that has its data, or that of its group. It returns nil
@@ -115,56 +133,34 @@ func (f troubleFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStat
 	return progress
 }
 
-// remedyForData returns the least harmful way to start a copy without its present data, or nil.
+// remedyForData returns the least harmful way to start a copy from other data than its present one, or says why no host
+// can take the copy. It returns nil if the leader knows no such data.
 func (f troubleFinder) remedyForData(st topology.AppStatus, d topology.CopyData) *remedy {
-	known := RemediesOf(st, d)
-	switch {
-	case d.Missing && (known.Rejoins || known.Client):
-		known.Host = d.Host
-	case known.Rejoins && known.Host == "":
-		return addHostRemedy(d.Host, d.Copy)
-	case known.Client:
-		known.Host = f.leastLoadedHost()
-	case st.Group != nil && st.Group.To != "":
-		known.Host = st.Group.To
-	}
-	if known.Home != "" && st.ServiceName != "" && f.projectHasOtherDataOnHost(st, known.Home) {
-		known.Project = st.Set
-	}
-
-	list := known.Ordered()
-	if len(list) == 0 {
+	if d.Recovery == nil || st.Kind == intent.KindPerHost && d.Recovery.NoHost != "" && !d.Stranded { // the copy belongs to its host
 		return nil
 	}
-	best := list[0]
-	return &remedy{
-		advice:  "If " + best.If + ", let " + d.Copy + " " + best.DescribeWithDataAge(f.now) + ":",
-		command: best.Command, harm: best.Harm, since: best.Since,
+	condition := "If host " + d.Host + " does not come back"
+	if d.Missing {
+		condition = "If you cannot put its files back"
 	}
-}
 
-// RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing
-// from its peers.
-func RemediesOf(st topology.AppStatus, d topology.CopyData) state.Remedies {
-	r := state.Remedies{Client: d.Client, Rejoins: st.HasQuorum()}
-	_ = r.Copy.UnmarshalText([]byte(d.Copy)) // cannot fail: the leader formatted this copy id
-	if !d.Missing {
-		r.Home = d.Host
+	list, noHost := d.Recovery.Remedies, "No host can take "+d.Copy+": "+d.Recovery.NoHost+". "
+	switch {
+	case d.Recovery.NoHost != "" && len(list) > 0:
+		return remedyOfLeader(noHost+condition+", "+list[0].Effect()+":", list[0])
+	case d.Recovery.NoHost != "" && st.HasQuorum():
+		return addHostRemedy(d.Host, d.Copy)
+	case d.Recovery.NoHost != "":
+		return newRemedy(noHost+condition+", make room on a host or add one. The hosts:", "hosts")
+	case len(list) == 0 || list[0].Harm() == topology.HarmData:
+		return nil
 	}
-	if d.Mirror != nil && !d.Mirror.Taken.IsZero() {
-		r.Mirror, r.MirrorTaken, r.Host = true, d.Mirror.Taken, d.Mirror.Host
+
+	best, age := list[0], ""
+	if !best.Since.IsZero() {
+		age = " (" + state.Ago(f.now.Sub(best.Since)) + ")"
 	}
-	if d.Backup != nil && !d.Backup.Overwrites {
-		r.Backup, r.BackupTaken = true, d.Backup.Taken
-	}
-	if d.Kept != nil {
-		r.Kept = *d.Kept
-		r.Kept.Copy = r.Copy
-	}
-	if r.Rejoins {
-		r.Host = st.Quorum.Spare
-	}
-	return r
+	return remedyOfLeader(condition+", let "+best.Copy.String()+" "+best.Effect()+age+":", best)
 }
 
 // addHostRemedy advises the user to add a host. It applies when a lost host ran members of a clustered app, and no remaining
@@ -223,16 +219,6 @@ func (f troubleFinder) appOrProjectToRollBack(st topology.AppStatus) string {
 	return st.App
 }
 
-// projectHasOtherDataOnHost reports whether another app of the same project also has mirrored data on the host. If so, the
-// advice is to recover the whole project with one command. Apps that are in a group with this one do not count, because they
-// move with it anyway.
-func (f troubleFinder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
-	return st.Set != "" && slices.ContainsFunc(f.input.Apps, func(other topology.AppStatus) bool {
-		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)
-		return other.Set == st.Set && !together && slices.ContainsFunc(other.Data, func(d topology.CopyData) bool { return d.Host == host && d.Mirror != nil })
-	})
-}
-
 // remedyForExitedCopy returns the remedy for a copy whose program has ended or fails its checks.
 func remedyForExitedCopy(app string, c topology.CopyStatus) *remedy {
 	switch {
@@ -246,21 +232,15 @@ func remedyForExitedCopy(app string, c topology.CopyStatus) *remedy {
 
 // remedyForStoppedApp returns the remedy for an app of which a user has stopped or removed all copies.
 func remedyForStoppedApp(st topology.AppStatus) *remedy {
-	if st.State != topology.AppStopped && len(st.Copies) == 0 {
-		return newRemedy("Give it a copy:", "scale", st.App, "1")
+	switch {
+	case st.State == topology.AppStopped || len(st.Copies) > 0:
+		return newRemedy("Start it:", "start", st.App)
+	case st.Live != nil && !st.Live.Paused:
+		return newRemedy("Live program "+st.Live.Set+" gives it no copy. See its decisions:", "live", "show", st.Live.Set)
+	case st.Kind == intent.KindPerHost:
+		return newRemedy("No host takes a copy. Compare its place block with the hosts:", "hosts", "-o", "wide")
 	}
-	return newRemedy("Start it:", "start", st.App)
-}
-
-// leastLoadedHost returns the host with the fewest copies among those that accept copies, or "HOST" if there is none.
-func (f troubleFinder) leastLoadedHost() string {
-	name, fewest := "HOST", -1
-	for _, h := range f.input.Hosts {
-		if h.Status == hostAlive && !isDrainingOrDrained(h) && h.Note == "" && (fewest < 0 || h.Copies < fewest) {
-			name, fewest = h.Name, h.Copies
-		}
-	}
-	return name
+	return newRemedy("Give it a copy:", "scale", st.App, "1")
 }
 
 func isDrainingOrDrained(h api.Host) bool {

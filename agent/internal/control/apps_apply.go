@@ -135,6 +135,7 @@ func (ctl *Control) plan(ctx context.Context, tx *transaction, req api.ApplyRequ
 	if admitted.waited {
 		obs = tx.observe(st)
 	}
+	obs.Freeze = tx.observe(st).Freeze // a plan shows what the mesh would do by itself, and a freeze holds that back
 	return ctl.preview(ctx, tx.caller, st, obs, req, admitted)
 }
 

@@ -26,7 +26,7 @@ func (ctl *Control) observedState(ctx context.Context, tx *transaction) (*state.
 			return nil, state.Observations{}, err
 		}
 		obs := tx.observe(st)
-		obs.Freeze = state.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
+		obs.Freeze = state.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users request
 		if obs.Settled {
 			return st, obs, nil
 		}

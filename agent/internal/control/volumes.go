@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -31,6 +32,9 @@ func (ctl *Control) moveCopy(ctx context.Context, tx *transaction, req OnCopies[
 		return api.MoveResponse{}, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Body.Host, st.MeshName())
 	}
 	if why := planner.WhyCopyCannotMoveTo(st, obs, key, req.Body.Host); why != "" {
+		// The refusal names another host, which must have the app's program too.
+		ctl.cfg.Inspector.Inspect(ctx, state.Inquiry{Needs: st.NeedsOfApp(app)})
+		why = cmp.Or(planner.WhyCopyCannotMoveTo(st, tx.observe(st), key, req.Body.Host), why)
 		return api.MoveResponse{}, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Body.Host, why)
 	}
 

@@ -29,6 +29,17 @@ func dataMesh() (Input, *topology.CopyData) {
 	return in, &in.Apps[0].Data[0]
 }
 
+// advise returns a leader's recovery of db/0 with one remedy.
+func advise(action topology.RemedyAction, host string) topology.Recovery {
+	return topology.Recovery{Remedies: []topology.Remedy{{Action: action, Copy: topology.CopyKey{App: "db"}, Host: host}}}
+}
+
+func planning(r topology.Recovery) func(*topology.CopyData, *topology.Preview) {
+	return func(_ *topology.CopyData, p *topology.Preview) {
+		p.Recoveries = map[string]topology.Recovery{"db/0": r}
+	}
+}
+
 func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 	const restore = " Its last backup in nas was taken 2 hours ago. To restore it, without the later writes: ganglion backup restore db/0"
 	for name, tc := range map[string]struct {
@@ -37,17 +48,24 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 		want   string
 	}{
 		"the home": {
-			"h1", nil,
+			"h1", planning(advise(topology.RemedyMirror, "h2")),
 			"db/0 would lose up to 40 s of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h2 --from-mirror",
 		},
 		"the newest mirror too": {
-			"h1 h2", nil,
+			"h1 h2", planning(advise(topology.RemedyMirror, "h3")),
 			"db/0 would lose up to 6 min of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h3 --from-mirror",
 		},
-		"the home and all others": {"h1 h2 h3", nil, "db/0 would lose its data on h1 and its mirrors on h3 and h2." + restore},
-		"one of two mirrors":      {"h2", nil, ""},
-		"an unfinished mirror":    {"h4", nil, ""},
-		"both mirrors":            {"h2 h3", nil, "Hosts h3 and h2 hold the only mirrors of db/0."},
+		"the home and all others": {
+			"h1 h2 h3", planning(advise(topology.RemedyBackup, "")), "db/0 would lose its data on h1 and its mirrors on h3 and h2." + restore,
+		},
+		"no host takes it": {
+			"h1", planning(topology.Recovery{NoHost: "all are full"}),
+			"db/0 would lose up to 40 s of writes. It would wait for h1. No host could take it: all are full.",
+		},
+		"a leader of 0.6":      {"h1", nil, "db/0 would lose up to 40 s of writes. It would wait for h1."},
+		"one of two mirrors":   {"h2", nil, ""},
+		"an unfinished mirror": {"h4", nil, ""},
+		"both mirrors":         {"h2 h3", nil, "Hosts h3 and h2 hold the only mirrors of db/0."},
 		"the other holder is off": {"h2", func(_ *topology.CopyData, p *topology.Preview) {
 			p.Capacity = []topology.Capacity{{Host: "h3", State: state.CapacityLost}}
 		}, "Host h2 holds the only mirror of db/0."},
@@ -55,7 +73,8 @@ func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 			p.Moves = []topology.Move{{Copy: topology.CopyKey{App: "db"}, From: "h1", To: "h4"}}
 			p.Singletons = []topology.Failover{{App: "db", WindowMS: 22_000, WaitsForData: true}}
 		}, "db/0 would lose up to 40 s of writes. It would start by itself on h4, from its mirror, after lost_after."},
-		"a stale mirror": {"h1 h2", func(d *topology.CopyData, _ *topology.Preview) {
+		"a stale mirror": {"h1 h2", func(d *topology.CopyData, p *topology.Preview) {
+			planning(advise(topology.RemedyBackup, ""))(d, p)
 			d.Mirror.Holders[0].Taken = now.Add(-24 * time.Hour)
 		}, "db/0 would wait for h1, and its mirror on h3 is older than its backup." + restore},
 		"a dump that peers would replicate": {"h1", func(d *topology.CopyData, _ *topology.Preview) {
@@ -118,7 +137,7 @@ func TestOverviewExplainsAnOverdueBackupOrMirrorSync(t *testing.T) {
 	}
 }
 
-func TestRemedyPrefersMirrorThenBackup(t *testing.T) {
+func TestTroubleOfLostDataFollowsTheLeadersRemedy(t *testing.T) {
 	for home, c := range map[string]topology.CopyStatus{
 		"ganglion remove h1 --force":    {ID: "db/0", Host: "h1", State: topology.CopyLost},
 		"ganglion move db/0 h2 --empty": {ID: "db/0", NoPlace: "its host was removed", DataWait: "waits for h1"},
@@ -126,7 +145,7 @@ func TestRemedyPrefersMirrorThenBackup(t *testing.T) {
 		in, d := dataMesh()
 		in.Hosts = in.Hosts[1:]
 		st := &in.Apps[0]
-		st.State, st.Ready, st.Copies[0], st.Data[0].Unsaved = topology.AppDegraded, 0, c, true
+		st.State, st.Ready, st.Copies[0] = topology.AppDegraded, 0, c
 		expect := func(want string) {
 			t.Helper()
 			if got := Build(in, now).Troubles[0].Command; got != want {
@@ -135,11 +154,11 @@ func TestRemedyPrefersMirrorThenBackup(t *testing.T) {
 		}
 		d.Moving = &topology.Moving{To: "h2", From: "the mirror on h2"}
 		expect("ganglion status db")
-		d.Moving = nil
+		d.Moving, d.Recovery = nil, new(advise(topology.RemedyMirror, "h2"))
 		expect("ganglion move db/0 h2 --from-mirror")
-		d.Mirror = &topology.MirrorStatus{}
+		d.Recovery = new(advise(topology.RemedyBackup, ""))
 		expect("ganglion backup restore db/0")
-		d.Backup = nil
+		d.Recovery = new(advise(topology.RemedyEmpty, "h2"))
 		expect(home)
 	}
 }

@@ -71,6 +71,9 @@ func DescribeHostLoss(apps []topology.AppStatus, lost []string, p topology.Previ
 	if p.Steps > 0 && !p.Converged {
 		w.Text += " The plan is incomplete."
 	}
+	if p.Frozen != nil {
+		w.Text += " " + p.Frozen.String()
+	}
 	return w
 }
 
@@ -137,7 +140,7 @@ type Risks struct {
 	layout string // placementFingerprint of the hosts and copies for which the risks were computed
 }
 
-// StillValidFor reports whether this analysis of single points of failure is still valid, that is, whether hosts and copies are
+// StillValidFor reports whether this analysis of single points of failure is still valid, that is, whether hosts, copies and freezes are
 // unchanged since it was made.
 func (r *Risks) StillValidFor(in Input) bool { return r != nil && r.layout == placementFingerprint(in) }
 
@@ -171,7 +174,7 @@ func placementFingerprint(in Input) string {
 	}
 	for _, st := range in.Apps {
 		for _, c := range readyCopies(st) {
-			fmt.Fprintln(&b, c.ID, c.Host, c.Version)
+			fmt.Fprintln(&b, c.ID, c.Host, c.Version, st.Frozen)
 		}
 	}
 	return b.String()

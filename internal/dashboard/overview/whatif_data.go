@@ -1,7 +1,6 @@
 package overview
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // DataLoss is what the loss of hosts would do to the data of one copy.
@@ -45,9 +43,9 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 			left, gone := mirrorsAfterHostLoss(d, lost, unavailableHosts)
 			switch {
 			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && countReadyOutsideHosts(st, lost...) >= st.Quorum.MinReady):
-				homes = append(homes, describeRedundantCopyLoss(st, d, p))
+				homes = append(homes, describeRedundantCopyLoss(d, p.Recoveries[d.Copy]))
 			case slices.Contains(lost, d.Host):
-				homes = append(homes, describeDataHostLoss(d, left, gone, planned[d.Copy].To, p, now))
+				homes = append(homes, describeDataHostLoss(d, left, gone, planned[d.Copy].To, p.Recoveries[d.Copy], now))
 			case len(gone) > 0 && left.Host == "":
 				text := fmt.Sprintf("%s %s of %s.", phrase.FormatHostList(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
 				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
@@ -76,55 +74,34 @@ func mirrorsAfterHostLoss(d topology.CopyData, failingHosts, unavailableHosts []
 	return newest, gone
 }
 
-// startFromMirrorCommand returns the CLI command that would start a copy from its mirror after the simulated failure. If the
-// chosen host would be drained, the command undrains it first.
-func startFromMirrorCommand(p topology.Preview, id, holder string) string {
-	host := cmp.Or(p.RecoverOn[id], holder)
-	move := phrase.FormatCommand("move", id, host, "--from-mirror")
-	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == state.CapacityDrain }) {
-		return phrase.FormatCommand("undrain", host) + " && " + move
-	}
-	return move
-}
-
 // describeRedundantCopyLoss describes a copy that would lose its host but no data, because its peers or another app have the data too.
-func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p topology.Preview) DataLoss {
-	known := troubles.RemediesOf(st, d)
-	known.Host, known.Rejoins = p.RecoverOn[d.Copy], !d.Client
-	best := known.Ordered()[0]
-	return DataLoss{
-		Copy: d.Copy, Home: d.Host, HomeLost: true, Backup: lastBackup(d), Command: best.Command,
-		Text: d.Copy + " would wait for " + d.Host + ", and no write would be lost. To let it " + best.DescribeEffect() + ":",
-	}
+func describeRedundantCopyLoss(d topology.CopyData, recovery topology.Recovery) DataLoss {
+	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Backup: lastBackup(d)}
+	l.Text = d.Copy + " would wait for " + d.Host + ", and no write would be lost."
+	return withRemedy(l, recovery)
 }
 
 // describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
 // automatically, or empty if it would not be.
 func describeDataHostLoss(
-	d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time,
+	d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, recovery topology.Recovery, now time.Time,
 ) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
-	known := state.Remedies{
-		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
-		Backup: !l.Backup.IsZero() && !d.Backup.Overwrites, BackupTaken: l.Backup,
-	}
-	if known.Mirror {
+	hasMirror, hasBackup := l.Holder != "", !l.Backup.IsZero() && !d.Backup.Overwrites
+	if hasMirror {
 		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(survivingMirror.Taken).Milliseconds())
 	}
 
-	if known.Mirror && (newHost != "" || known.Ordered()[0].Since.Equal(survivingMirror.Taken)) {
-		l.Text = d.Copy + " would lose up to " + formatRoundedUp(l.MayLoseMS) + " of writes. "
-		if l.StartsOn = newHost; newHost != "" {
-			l.Text += "It would start by itself on " + newHost + ", from its mirror, after lost_after."
-		} else {
-			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", startFromMirrorCommand(p, d.Copy, survivingMirror.Host)
-		}
+	prefersBackup := len(recovery.Remedies) > 0 && recovery.Remedies[0].Action == topology.RemedyBackup
+	switch loses := d.Copy + " would lose up to " + formatRoundedUp(l.MayLoseMS) + " of writes. "; {
+	case hasMirror && newHost != "":
+		l.StartsOn, l.Text = newHost, loses+"It would start by itself on "+newHost+", from its mirror, after lost_after."
 		return l
-	}
-
-	switch {
-	case known.Mirror:
-		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + survivingMirror.Host + " is older than its backup."
+	case hasMirror && !prefersBackup:
+		l.Text = loses + "It would wait for " + d.Host + "."
+		return withRemedy(l, recovery)
+	case hasMirror:
+		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + l.Holder + " is older than its backup."
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
 	case len(lostHolders) > 0:
@@ -135,12 +112,40 @@ func describeDataHostLoss(
 	}
 
 	switch {
-	case d.Backup != nil && d.Backup.Overwrites:
-	case known.Backup:
-		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + state.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
-		l.Command = phrase.FormatCommand("backup", "restore", d.Copy)
-	case d.Backup != nil:
+	case hasBackup:
+		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + state.Ago(now.Sub(l.Backup)) + "."
+	case d.Backup != nil && !d.Backup.Overwrites:
 		l.Text += " No backup of it in " + d.Backup.Target + " is known."
+		return l
+	}
+	return withRemedy(l, recovery)
+}
+
+// withRemedy adds the leader's first remedy to a loss, or why no host could take the copy. A leader of 0.6 gives neither, nor
+// does one that predicts the loss of the quorum.
+func withRemedy(l DataLoss, recovery topology.Recovery) DataLoss {
+	if recovery.NoHost != "" {
+		l.Text += " No host could take it: " + recovery.NoHost + "."
+	}
+	if len(recovery.Remedies) == 0 {
+		return l
+	}
+
+	best := recovery.Remedies[0]
+	l.Command = best.Command()
+	switch {
+	case best.Action == topology.RemedyUndrain:
+		l.Text += " To " + best.Effect() + ":"
+	case best.Copy.String() != l.Copy:
+		l.Text += " To let " + best.Copy.String() + " of its group " + best.Effect() + ":"
+	case best.Action == topology.RemedyMirror && best.Project != "": // the time of today's mirror says nothing about a later loss
+		l.Text += " To start its project from the mirrors:"
+	case best.Action == topology.RemedyMirror:
+		l.Text += " To start it from its mirror:"
+	case best.Action == topology.RemedyBackup:
+		l.Text += " To restore it, without the later writes:"
+	default:
+		l.Text += " To let it " + best.Effect() + ":"
 	}
 	return l
 }

@@ -19,7 +19,9 @@ func TestAppBelowItsQuorumWouldStop(t *testing.T) {
 	if w := DescribeHostLoss(apps, []string{"h1"}, topology.Preview{}, time.Now()); !slices.Equal(w.Down, []string{"kv"}) {
 		t.Errorf("without two members: %s", w.Text)
 	}
-	if w := DescribeHostLoss(apps, []string{"h2"}, topology.Preview{}, time.Now()); len(w.Down) > 0 || w.Losses[0].Command != "ganglion move kv/2 HOST --empty" {
+	rejoin := topology.Remedy{Action: topology.RemedyRejoin, Copy: topology.CopyKey{App: "kv", N: 2}, Host: "h3"}
+	p := topology.Preview{Recoveries: map[string]topology.Recovery{"kv/2": {Remedies: []topology.Remedy{rejoin}}}}
+	if w := DescribeHostLoss(apps, []string{"h2"}, p, time.Now()); len(w.Down) > 0 || w.Losses[0].Command != "ganglion move kv/2 h3 --empty" {
 		t.Errorf("without one member: %+v", w)
 	}
 	in := Input{Apps: apps}

@@ -435,7 +435,7 @@ func TestRestoreIsNotSuggestedForAClusterMember(t *testing.T) {
 	for _, peers := range []bool{false, true} {
 		member := state.Assignment{Placement: state.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
 		k := Manager{assigned: state.HostAssignments{Assignments: []state.Assignment{member}, Backups: []state.BackupOrder{{Copy: member.Placement.Key()}}}}
-		if r := k.missingDataRemedies(workload.CopyID{App: "db"}); r.Backup == peers {
+		if r := k.missingDataRemedies(workload.CopyID{App: "db"}); strings.Contains(r.String(), "backup restore") == peers {
 			t.Errorf("peers = %t%s", peers, r)
 		}
 	}

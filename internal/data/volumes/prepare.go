@@ -126,26 +126,25 @@ func (mgr *Manager) checkMissingVolume(id workload.CopyID, m copyDirMetadata) er
 		return nil
 	}
 	r := mgr.missingDataRemedies(id)
-	r.Volume = filepath.Base(dir)
+	r.Remedies = append(r.Remedies, topology.Remedy{Action: topology.RemedyFiles, Copy: topology.CopyKey(id), Volume: filepath.Base(dir)})
 	return fmt.Errorf("its data is missing: %s is gone%s", filepath.Join(mgr.cfg.Dirs.CopyDir(id), dir), r)
 }
 
 // missingDataRemedies returns the ways to recover a copy's missing data that this host knows of. The leader's status lists
 // all of them, and only the leader can find that nothing is saved.
-func (mgr *Manager) missingDataRemedies(id workload.CopyID) state.Remedies {
-	r := state.Remedies{Copy: topology.CopyKey(id), Host: mgr.cfg.Host}
+func (mgr *Manager) missingDataRemedies(id workload.CopyID) (r topology.Recovery) {
+	key := topology.CopyKey(id)
 	s, _ := mgr.currentAssignments()
-	for _, o := range s.Mirrors {
-		if o.Copy == r.Copy {
-			r.Mirror, r.Backup = true, r.Backup || o.Backup.To != ""
-		}
+	if slices.ContainsFunc(s.Mirrors, func(o state.MirrorOrder) bool { return o.Copy == key }) {
+		r.Remedies = append(r.Remedies, topology.Remedy{Action: topology.RemedyMirror, Copy: key, Host: mgr.cfg.Host})
 	}
-	r.Backup = r.Backup || slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return o.Copy == r.Copy })
 
 	// For a clustered app, leave "restore a backup" out of the advice. A restore could overwrite newer data on the other
 	// copies, and only the leader knows their state.
-	if slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return a.Placement.Key() == r.Copy && a.Spec.HasPeers() }) {
-		r.Backup = false
+	hasBackup := slices.ContainsFunc(s.Mirrors, func(o state.MirrorOrder) bool { return o.Copy == key && o.Backup.To != "" }) ||
+		slices.ContainsFunc(s.Backups, func(o state.BackupOrder) bool { return o.Copy == key })
+	if hasBackup && !slices.ContainsFunc(s.Assignments, func(a state.Assignment) bool { return a.Placement.Key() == key && a.Spec.HasPeers() }) {
+		r.Remedies = append(r.Remedies, topology.Remedy{Action: topology.RemedyBackup, Copy: key})
 	}
 	return r
 }

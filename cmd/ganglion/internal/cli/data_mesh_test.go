@@ -163,7 +163,7 @@ func TestPerHostAppWaitsForItsDataInANewMesh(t *testing.T) {
 		expect(t, m, 0, "", "", "delete db --yes")
 		starts := len(m.History().Spans)
 		expect(t, m, 0, "it waits for ganglion move db/1 HOST --restore", string(saved), "snapshot restore --new-mesh --yes -")
-		awaitOutput(t, m, "ganglion move db/1 HOST --empty", "status db -o json")
+		awaitOutput(t, m, "ganglion move db/1 h2 --empty", "status db -o json")
 		awaitOutput(t, m, "which has its data", "why db")
 		expect(t, m, exitUsage, "name one of db/0, db/1", "", "move db h3 --restore")
 		expect(t, m, 1, "--restore", "", "move db/0 h3")

@@ -12,7 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // runProject moves those copies of a project that have data. The leader checks all moves before it begins any.
@@ -98,7 +97,7 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) 
 		for _, d := range st.Data {
 			moves := slices.Contains(copies, d.Copy) || slices.Contains(coveredApps, st.App)
 			if m.fromMirror && !moves && !answers(d.Host) && (!st.Peers || st.Ready == 0) {
-				left = append(left, describeCopyLeftBehind(st, d, targetHost))
+				left = append(left, describeCopyLeftBehind(st, d))
 			}
 		}
 	}
@@ -106,14 +105,16 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) 
 }
 
 // describeCopyLeftBehind says why a copy on a host that is down does not start with its project, and how to start it.
-func describeCopyLeftBehind(st topology.AppStatus, d topology.CopyData, targetHost string) string {
+func describeCopyLeftBehind(st topology.AppStatus, d topology.CopyData) string {
 	why := "it has no mirror"
 	if st.Peers {
 		why = "copies with peers do not move with their project"
 	}
-	remedies := troubles.RemediesOf(st, d)
-	remedies.Host = cmp.Or(remedies.Host, targetHost)
-	return fmt.Sprintf("%s stays down: its data is on host %s, and %s; bring that host back%s", d.Copy, d.Host, why, remedies)
+	text := fmt.Sprintf("%s stays down: its data is on host %s, and %s; bring that host back", d.Copy, d.Host, why)
+	if d.Recovery != nil {
+		text += d.Recovery.String()
+	}
+	return text
 }
 
 // recoverProject starts copies on a host from their mirrors. It first prints the time of each mirror's data, and asks for

@@ -76,13 +76,20 @@ func TestDrainMovesData(t *testing.T) {
 
 func TestPlanSaysWhatDataWouldBeLost(t *testing.T) {
 	f, taken := newFakeAgent(t), time.Now()
-	f.answer("POST /v1/plan", topology.Preview{Rest: topology.Rest{Down: []topology.Down{{Copy: topology.CopyKey{App: "redis"}, Host: "box2"}}}})
+	key := topology.CopyKey{App: "redis"}
+	f.answer("POST /v1/plan", topology.Preview{
+		Rest:       topology.Rest{Down: []topology.Down{{Copy: key, Host: "box2"}}},
+		Recoveries: map[string]topology.Recovery{"redis/0": {Remedies: []topology.Remedy{{Action: topology.RemedyMirror, Copy: key, Host: "box3"}}}},
+		Frozen:     &topology.Frozen{Mesh: true},
+	})
 	f.answer("GET /v1/status", []topology.AppStatus{redis("box2", true, topology.CopyData{Host: "box2", Mirror: &topology.MirrorStatus{
 		Taken: taken, Host: "box3", MayLoseMS: 39_500, Holders: []topology.HolderStatus{{Host: "box3", Taken: taken}},
 	}})})
 	for args, text := range map[string]string{
 		"--lose box2": "\nredis/0 would lose up to 40 s of writes. It would wait for box2. " +
 			"To start it from its mirror: ganglion move redis/0 box3 --from-mirror\nWithout box2, ",
+		"--lose box2 -o wide":      "would stop. The mesh is frozen: no copy moves or is updated until ganglion thaw.\n",
+		"--drain box1":             "\nThe mesh is frozen: ",
 		"--lose box2 -o json":      `"may_lose_ms": 39500`,
 		"--lose box3 --drain box1": "\nHost box3 holds the only mirror of redis/0.\n",
 	} {

@@ -107,6 +107,8 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 		}
 		if loss.Text != "" && len(args)+len(req.Drain) == 0 {
 			fmt.Fprintln(c.out, loss.Text) // the same summary as the dashboard shows
+		} else if preview.Frozen != nil {
+			fmt.Fprintln(c.out, phrase.Printable(preview.Frozen.String()))
 		}
 	}
 

@@ -50,7 +50,10 @@ func printPreview(c *cli, p topology.Preview, showCapacity, allHosts bool) {
 	if p.IfRemoved == nil {
 		return
 	}
-	fmt.Fprintln(c.out, "nothing would move by itself; if those hosts were removed from the mesh:")
+	if len(p.Moves) == 0 {
+		fmt.Fprint(c.out, "nothing would move by itself; ")
+	}
+	fmt.Fprintln(c.out, "if those hosts were removed from the mesh:")
 	if !hasPlacementChanges(*p.IfRemoved) {
 		fmt.Fprintln(c.out, "nothing would move")
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
@@ -58,14 +57,15 @@ func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) 
 
 // strandedCopyAdvice says how a copy whose data is on a lost host can start after the recovery.
 func strandedCopyAdvice(x api.StrandedCopy) string {
-	if x.Elsewhere {
+	switch backup := (topology.Remedy{Action: topology.RemedyBackup, Copy: x.Copy}); {
+	case x.Elsewhere:
 		return "other copies may have the current data, so follow the advice of: ganglion why " + x.Copy.App
+	case x.Mirror != "": // only a leader can choose a host that takes the copy
+		return "its mirror is on " + x.Mirror + "; to start it, follow the advice of: ganglion why " + x.Copy.App
+	case x.Backup:
+		return "to let it " + backup.Effect() + ", run afterwards: " + backup.Command()
 	}
-	list := state.Remedies{Copy: x.Copy, Host: x.Mirror, Mirror: x.Mirror != "", Backup: x.Backup}.Ordered()
-	if len(list) == 0 {
-		return "it has no mirror and no backup"
-	}
-	return "to let it " + list[0].DescribeEffect() + ", run afterwards: " + list[0].Command
+	return "it has no mirror and no backup"
 }
 
 func printQuorumPlan(w io.Writer, p api.QuorumPlan) {

@@ -76,8 +76,10 @@ func TestPlanDoesNotSuggestMovingToADrainedHost(t *testing.T) {
 		home, holder := mirroredDB(t, m)
 		third := m.Hosts[slices.IndexFunc(m.Hosts, func(h *virtual.Host) bool { return h != home && h.Name != holder })].Name
 		plan, move := "plan --lose "+home.Name+" --drain "+holder, "move db/0 "+third+" --from-mirror"
-		for line, want := range map[string]string{plan: move, plan + " --drain " + third: "undrain " + holder + " && ganglion move db/0 " + holder} {
-			if got, _ := onMesh(t, m, "", strings.Fields(line)...); !strings.Contains(got.out, "To start it from its mirror: ganglion "+want) {
+		for line, want := range map[string]string{
+			plan: "To start it from its mirror: ganglion " + move, plan + " --drain " + third: "2 being emptied (drain). To let host ",
+		} {
+			if got, _ := onMesh(t, m, "", strings.Fields(line)...); !strings.Contains(got.out, want) {
 				t.Errorf("%s: want %q in\n%s%s", line, want, got.out, got.errs)
 			}
 		}

@@ -69,7 +69,7 @@ func removeCommand(c *cli) *cobra.Command {
 			fmt.Fprintf(c.errs, "the data of %s moves to other hosts first\n", strings.Join(moving, ", "))
 		}
 		stops, _ := copiesStoppedByDrain(cmd.Context(), c, host)
-		stops = slices.DeleteFunc(stops, func(s topology.Down) bool { return slices.Contains(moving, s.Copy.String()) })
+		stops = slices.DeleteFunc(stops, func(s topology.Down) bool { return s.PerHost || slices.Contains(moving, s.Copy.String()) })
 		fmt.Fprint(c.errs, stoppedCopiesText(stops, "from then on"), quorumWarning(cmd.Context(), c, host))
 
 		question := fmt.Sprintf("Move the copies off host %s, and remove it from the mesh? It cannot return by itself.", host)

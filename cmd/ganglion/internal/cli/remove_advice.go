@@ -6,71 +6,75 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // printExposedCredentials lists the secrets, keys and tokens that a removed host knows, with the commands that replace them.
 func printExposedCredentials(c *cli, r api.Removal) {
 	host := "host " + r.Host
-	printRemedies(c.out, host+" could read these secrets; renew them if you do not trust its disk:", secretRenewalAdvice(r))
+	printRenewals(c.out, host+" could read these secrets; renew them if you do not trust its disk:", secretRenewalAdvice(r))
 
 	switch {
 	case r.CertificateKeys:
-		printRemedies(c.out, host+" could read the keys of certificates and of their issuers; replace them if you do not trust its disk. "+
+		printRenewals(c.out, host+" could read the keys of certificates and of their issuers; replace them if you do not trust its disk. "+
 			"Clients of routes with tls = \"mesh\" then need the new root:",
-			[]state.Remedy{{Command: "ganglion certificate renew --all --keys"}})
+			[]renewal{{command: "ganglion certificate renew --all --keys"}})
 	case r.Certificates:
-		printRemedies(c.out, host+" could read the keys of certificates; replace them if you do not trust its disk:",
-			[]state.Remedy{{Command: "ganglion certificate renew --all"}})
+		printRenewals(c.out, host+" could read the keys of certificates; replace them if you do not trust its disk:",
+			[]renewal{{command: "ganglion certificate renew --all"}})
 	}
 
-	printRemedies(c.errs, "tokens that were made on "+host+" are still valid; revoke them if you do not trust the host:", tokenRevocationAdvice(r))
+	printRenewals(c.errs, "tokens that were made on "+host+" are still valid; revoke them if you do not trust the host:", tokenRevocationAdvice(r))
 	if len(r.Unproved) > 0 {
-		printRemedies(c.errs, host+" still knows the gossip key; change it if you do not trust the host:",
-			[]state.Remedy{{Command: "ganglion keys rotate"}})
+		printRenewals(c.errs, host+" still knows the gossip key; change it if you do not trust the host:",
+			[]renewal{{command: "ganglion keys rotate"}})
 	}
 }
 
-// printRemedies prints a heading and the suggested commands, the least harmful first. It prints nothing for an empty list. A
-// command's precondition comes first on its line, so that nobody pastes that command together with the others.
-func printRemedies(w io.Writer, heading string, list []state.Remedy) {
+// renewal is a command that replaces or revokes a credential.
+type renewal struct {
+	first   string // what the user must do before the command; empty if nothing
+	command string
+	comment string
+}
+
+// printRenewals prints a heading and the commands, or nothing for an empty list. The commands that need a step before them come
+// last, each after that step on its line, so that nobody pastes them together with the others.
+func printRenewals(w io.Writer, heading string, list []renewal) {
 	if len(list) == 0 {
 		return
 	}
 
 	fmt.Fprintln(w, heading)
-	state.SortRemedies(list)
+	var prepared []string
 	for _, r := range list {
 		switch {
-		case r.If != "":
-			fmt.Fprintln(w, "  "+r.FullAdviceText())
-		case r.Does != "":
-			fmt.Fprintln(w, "  "+r.Command+"   # "+r.DescribeEffect())
+		case r.first != "":
+			prepared = append(prepared, "  first "+r.first+": "+r.command+"\n")
+		case r.comment != "":
+			fmt.Fprintln(w, "  "+r.command+"   # "+r.comment)
 		default:
-			fmt.Fprintln(w, "  "+r.Command)
+			fmt.Fprintln(w, "  "+r.command)
 		}
 	}
+	fmt.Fprint(w, strings.Join(prepared, ""))
 }
 
 // secretRenewalAdvice returns the command that renews each secret that a removed host could read. If a backup repository, a
 // storage service or an app's data also holds the value, the advice is to change it there first.
-func secretRenewalAdvice(r api.Removal) (list []state.Remedy) {
+func secretRenewalAdvice(r api.Removal) (list []renewal) {
 	for _, secret := range r.Secrets {
-		renew := state.Remedy{Does: "store the same value", Command: "ganglion secret set " + secret.Name}
+		renew := renewal{command: "ganglion secret set " + secret.Name}
 		switch {
 		case len(r.Passwords[secret.Name]) > 0:
-			renew.If = "you have run restic key add in backup target " + strings.Join(r.Passwords[secret.Name], ", ")
+			renew.first = "add a new password to backup target " + strings.Join(r.Passwords[secret.Name], ", ") + " with restic key add, and then store it"
 		case len(r.Credentials[secret.Name]) > 0:
-			renew.If = "you have a new value from the storage of backup target " + strings.Join(r.Credentials[secret.Name], ", ")
+			renew.first = "get a new value from the storage of backup target " + strings.Join(r.Credentials[secret.Name], ", ") + ", and then store it"
 		case len(r.WithData[secret.Name]) > 0:
-			renew.If = "you have changed " + secret.Name + " in the data of " + strings.Join(r.WithData[secret.Name], ", ")
-			renew.Harm = topology.HarmOutage // a new value restarts the apps that use the secret
+			renew.first = "set a new value inside " + strings.Join(r.WithData[secret.Name], ", ") +
+				", whose data may hold the old one, as a database holds its passwords; then store it, which restarts the apps that use it"
 		case secret.Generated:
-			renew = state.Remedy{Command: "ganglion secret generate " + secret.Name}
-		default:
-			renew.Does = ""
+			renew.command = "ganglion secret generate " + secret.Name
 		}
 		list = append(list, renew)
 	}
@@ -78,16 +82,16 @@ func secretRenewalAdvice(r api.Removal) (list []state.Remedy) {
 }
 
 // tokenRevocationAdvice returns the command that revokes each token that was made on the host.
-func tokenRevocationAdvice(r api.Removal) (list []state.Remedy) {
+func tokenRevocationAdvice(r api.Removal) (list []renewal) {
 	for _, token := range r.Tokens {
-		revoke := state.Remedy{Does: "admits hosts", Command: "ganglion token revoke " + token.ID}
+		revoke := renewal{command: "ganglion token revoke " + token.ID, comment: "admits hosts"}
 		switch {
 		case token.ID == r.OwnToken:
-			revoke.If, revoke.Does = "you have logged in with another token", "end your own login"
+			revoke.first = "log in with another token, because this ends your own login"
 		case token.Role == trust.RoleWorker:
-			revoke.Does = "admits workers"
+			revoke.comment = "admits workers"
 		case token.Name != "":
-			revoke.Does = "operator " + token.Name
+			revoke.comment = "operator " + token.Name
 		}
 		list = append(list, revoke)
 	}

@@ -16,16 +16,17 @@ func TestAdviceAfterARemovalStatesPreconditionsAndHarm(t *testing.T) {
 		Tokens: []api.TokenInfo{{ID: "mine", Name: "ann"}, {ID: "other", Name: "ben"}}, OwnToken: "mine",
 	}
 	const want = `host h3 could read these secrets; renew them if you do not trust its disk:
-  only if you have run restic key add in backup target far, to store the same value: ganglion secret set restic
-  only if you have a new value from the storage of backup target far, to store the same value: ganglion secret set s3
   ganglion secret generate session
   ganglion secret set tls
-  only if you have changed db-password in the data of db, to store the same value, with an outage: ganglion secret set db-password
+  first set a new value inside db, whose data may hold the old one, as a database holds its passwords; ` +
+		`then store it, which restarts the apps that use it: ganglion secret set db-password
+  first add a new password to backup target far with restic key add, and then store it: ganglion secret set restic
+  first get a new value from the storage of backup target far, and then store it: ganglion secret set s3
 host h3 could read the keys of certificates; replace them if you do not trust its disk:
   ganglion certificate renew --all
 tokens that were made on host h3 are still valid; revoke them if you do not trust the host:
-  only if you have logged in with another token, to end your own login: ganglion token revoke mine
   ganglion token revoke other   # operator ben
+  first log in with another token, because this ends your own login: ganglion token revoke mine
 host h3 still knows the gossip key; change it if you do not trust the host:
   ganglion keys rotate
 `

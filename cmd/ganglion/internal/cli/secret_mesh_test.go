@@ -95,7 +95,7 @@ func TestHostRemovalDoesNotSuggestRotatingADatabasePassword(t *testing.T) {
 		virtual.Sleep(time.Minute)
 		got, _ := onMesh(t, m, "", "remove", "h2", "--yes", "--force")
 		if !strings.Contains(got.out, "ganglion secret generate session\n") || strings.Contains(got.out, "generate pw") ||
-			!strings.Contains(got.out, "only if you have changed pw in the data of db") {
+			!strings.Contains(got.out, "first set a new value inside db, ") {
 			t.Errorf("%+v", got)
 		}
 	})

@@ -114,7 +114,7 @@ func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus)
 	if !c.isFromLeader(list) {
 		return troubles.Diagnose(troubles.Input{Apps: list, Fault: &troubles.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
-	if c.app+c.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
+	if c.app+c.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 || st.Group != nil }) {
 		all, _ := c.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
 		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
 			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
