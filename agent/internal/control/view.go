@@ -103,7 +103,7 @@ func (ctl *Control) dataOfRemovedApps(state *state.State, changes []intent.Chang
 // appDataOnHost lists the data of apps on a host. It includes volumes that the host has not
 // reported, because they are new or the host is off.
 func (ctl *Control) appDataOnHost(st *state.State, h state.Host, now time.Time) []topology.AppData {
-	out := ctl.appDataFromHostReport(st, h, now)
+	out := ctl.appDataFromHostReport(h, now)
 	for _, a := range st.Apps() {
 		if !a.KeepsData() {
 			continue
@@ -118,7 +118,7 @@ func (ctl *Control) appDataOnHost(st *state.State, h state.Host, now time.Time) 
 }
 
 // appDataFromHostReport lists the data of apps on a host, from its last report.
-func (ctl *Control) appDataFromHostReport(state *state.State, h state.Host, now time.Time) (out []topology.AppData) {
+func (ctl *Control) appDataFromHostReport(h state.Host, now time.Time) (out []topology.AppData) {
 	r, ok := ctl.reports.Of(h.Name, now).LastKnown()
 	if !ok || r.HostID != h.ID {
 		return nil
