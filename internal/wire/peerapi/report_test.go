@@ -24,6 +24,11 @@ func TestReportsKeepTheJSONOfTheLastRelease(t *testing.T) {
 	checkJSON(t, "changes-none", full.ChangesSince(full, 0))
 }
 
+// sentOnlyOnRequest holds the keys that release 0.6 lacks. A host sends one only if the leader asks for it, which a leader of 0.6 cannot.
+var sentOnlyOnRequest = map[string]bool{
+	"compared": true, // asked for by names.MonitoredRollout.Compares
+}
+
 // checkJSON checks that value encodes to the named file, in any order of keys, and that the file decodes to value.
 func checkJSON[T any](t *testing.T, name string, value T) {
 	t.Helper()
@@ -92,8 +97,7 @@ func fill(v reflect.Value, key string) {
 		v.SetMapIndex(k, elem)
 	case kind == reflect.Struct:
 		for field, value := range v.Fields() {
-			if field.IsExported() {
-				name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); field.IsExported() && !sentOnlyOnRequest[name] {
 				fill(value, cmp.Or(name, field.Name))
 			}
 		}
