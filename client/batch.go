@@ -84,24 +84,10 @@ func (b *Batch) BackUp(target string) *Change[api.BackupResponse] {
 	return change
 }
 
-// RollbackSecret adds an operation that makes an earlier value of a secret current. It starts no rollout: the rollbacks of
-// apps that follow in the batch pick the value up.
-func (b *Batch) RollbackSecret(name string, version int) {
-	b.steps = append(b.steps, batchStep{operation: newOperation(api.BatchRollbackSecret, name, api.SecretRollbackRequest{To: version})})
-}
-
 // Rollback adds the operation of Client.Rollback.
 func (b *Batch) Rollback(app string, req api.RollbackRequest) *Change[api.RollbackResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchRollback, app, req), rollbackCondition)
 	step.committed = func() { b.client.warnOfPartedVolumes(change.Response.Parted) }
-	b.steps = append(b.steps, step)
-	return change
-}
-
-// Move adds the operation of Client.Move.
-func (b *Batch) Move(target string, req api.MoveRequest) *Change[api.MoveResponse] {
-	step, change := newStep(b.client, newOperation(api.BatchMove, target, req),
-		func(resp api.MoveResponse) waitCondition { return moveCondition(target, resp) })
 	b.steps = append(b.steps, step)
 	return change
 }

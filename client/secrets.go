@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -20,40 +19,6 @@ func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
 	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
 	return newChange(c, resp, err, secretRolloutCondition(resp.Versions))
-}
-
-// EarlierValues finds the secrets that should be rolled back along with the given apps. It maps each secret's name to the
-// version used in the apps' previous successful rollout. Only secrets that belong to the named project and have changed
-// since that rollout are included.
-func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (map[string]int, error) {
-	secrets, err := c.Secrets(ctx)
-	if err != nil {
-		return nil, err
-	}
-	secrets = slices.DeleteFunc(secrets, func(x api.Secret) bool { return x.OfSet != set })
-	if len(secrets) == 0 {
-		return nil, nil
-	}
-
-	values := map[string]int{}
-	for _, app := range apps {
-		history, err := c.History(ctx, app) // the history lists the newest version first
-		if err != nil {
-			return nil, err
-		}
-		worked := slices.IndexFunc(history, func(v api.AppVersion) bool {
-			return v.Outcome == string(topology.OutcomeDone) && v.Version != history[0].Version
-		})
-		if worked < 0 || history[0].Back {
-			continue
-		}
-		for _, x := range secrets {
-			if was := history[worked].Secrets[x.Name]; was != 0 && was != x.Version && history[0].Secrets[x.Name] == x.Version {
-				values[x.Name] = was
-			}
-		}
-	}
-	return values, nil
 }
 
 // RollOutSecrets gives each app the current values of these secrets in one new version. Call it after several SetSecret

@@ -20,3 +20,85 @@ type SetApp struct {
 	Set     string `json:"set,omitempty"`
 	Service string `json:"service,omitempty"`
 }
+
+// SetRollbackRequest is the body of POST /v1/sets/{set}/rollback; it may be absent.
+type SetRollbackRequest struct {
+	RollbackRequest      // applies to each app; To must be empty
+	DryRun          bool `json:"dry_run,omitempty"` // only check the rollback, and describe it
+}
+
+// SetRollbackResponse describes the rollback of a set's last apply. Apps and Secrets are empty if nothing is left to undo.
+type SetRollbackResponse struct {
+	Apps    []AppRollback  `json:"apps"`              // each app is listed before the apps that it needs
+	Secrets map[string]int `json:"secrets,omitempty"` // the version of the value to which each secret returns
+	Kept    []KeptVersion  `json:"kept,omitempty"`    // the apps of that apply that do not go back
+	Pruned  []string       `json:"pruned,omitempty"`  // the services that were pruned since, and do not return
+}
+
+// AppRollback is the rollback of one app of a set.
+type AppRollback struct {
+	App string `json:"app"`
+	RollbackResponse
+}
+
+// KeptVersion names an app that keeps its version in the rollback of its set.
+type KeptVersion struct {
+	App string     `json:"app"`
+	Why KeptReason `json:"why"`
+}
+
+// KeptReason says why an app keeps its version.
+type KeptReason string
+
+// The reasons of a KeptVersion.
+const (
+	KeptOneShot     KeptReason = "once"         // a rollback would run the job again
+	KeptNoEarlier   KeptReason = "no_earlier"   // no earlier version was proved
+	KeptOnlyVolumes KeptReason = "only_volumes" // the earlier version only kept a volume for other services
+)
+
+// String describes the app and the reason for users.
+func (k KeptVersion) String() string {
+	switch k.Why {
+	case KeptOneShot:
+		return "job " + k.App + " keeps its new version; to run the earlier one, use ganglion rollback " + k.App
+	case KeptOnlyVolumes:
+		return k.App + " keeps its version: before, it only kept a volume for other services"
+	case KeptNoEarlier:
+		return k.App + " keeps its version: it has no earlier one that was proved"
+	}
+	return k.App + " keeps its version"
+}
+
+// SetMoveRequest is the body of POST /v1/sets/{set}/move.
+type SetMoveRequest struct {
+	Host string `json:"host"`
+}
+
+// SetMoveResponse lists the moves that have begun. One copy stands for a whole group.
+type SetMoveResponse struct {
+	Copies []MoveResponse `json:"copies"`
+}
+
+// SetRecoverRequest is the body of POST /v1/sets/{set}/recover.
+type SetRecoverRequest struct {
+	Host string `json:"host"`
+	// Copies are the copies of a dry run that the user has agreed to. If it is set, the leader refuses to recover any others.
+	Copies []string `json:"copies,omitempty"`
+	DryRun bool     `json:"dry_run,omitempty"` // only check the recovery, and describe it
+}
+
+// SetRecoverResponse describes the start of a set's copies from their mirrors.
+type SetRecoverResponse struct {
+	Copies []RecoverResponse `json:"copies"`         // one copy stands for a whole group
+	Down   []CopyLeftDown    `json:"down,omitempty"` // the other copies whose data is on a host that is off
+}
+
+// CopyLeftDown names a copy that does not start with its set.
+type CopyLeftDown struct {
+	Copy string `json:"copy"`
+	Why  string `json:"why"` // the cause and the remedies, for users
+}
+
+// String describes the copy and the cause for users.
+func (c CopyLeftDown) String() string { return c.Copy + " stays down: " + c.Why }

@@ -96,7 +96,7 @@ func RollbackOnlyPackages(s *State, obs Observations) []RollbackOnlyPackage {
 		for _, version := range append(runnableVersions(s, a), running[a.Spec.Name]...) {
 			needed = append(needed, DigestsOf(a.Versions[version])...)
 		}
-		previous := a.DefaultRollbackVersion()
+		previous := s.RollbackVersion(a)
 		for _, h := range a.History {
 			for _, d := range DigestsOf(a.Versions[h.Version]) {
 				earlier[d] = RollbackOnlyPackage{d, max(earlier[d].Applied, h.Index), earlier[d].Previous || h.Version == previous}

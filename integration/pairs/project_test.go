@@ -46,14 +46,14 @@ func (h *history) drawProject() {
 
 var projectOperations = []step{
 	{weight: 3, do: func(h *history, on subject) { h.release(on.coin()) }},
-	{weight: 4, do: func(h *history, on subject) { // a release that is taken back
+	{weight: 4, routes: []string{"POST /v1/sets/{set}/rollback"}, do: func(h *history, on subject) { // a release that is taken back
 		h.release(on.coin())
 		h.wait(pick(on.rng, []time.Duration{time.Second, 10 * time.Second, 40 * time.Second}))
 		h.rollBackProject(on.user(), on.coin())
 	}},
 	{weight: 2, do: func(h *history, _ subject) { h.handOn() }},
-	{weight: 3, do: func(h *history, on subject) { h.moveProject(on.user(), h.targetFor(on), false) }},
-	{weight: 4, do: func(h *history, on subject) { // both services are lost with one host
+	{weight: 3, routes: []string{"POST /v1/sets/{set}/move"}, do: func(h *history, on subject) { h.moveProject(on.user(), h.targetFor(on), false) }},
+	{weight: 4, routes: []string{"POST /v1/sets/{set}/recover"}, do: func(h *history, on subject) { // both services are lost with one host
 		h.moveProject(administrator, on.host, false)
 		h.wait(30 * time.Second)
 		h.powerOff(on.host)

@@ -49,7 +49,7 @@ func TestRandomTestsCoverEveryWritingRoute(t *testing.T) {
 	must(t, err)
 	ofAgents := strings.Join(regexp.MustCompile(`(?m)^\| agent \|.*`).FindAllString(string(security), -1), "")
 	listed := slices.Concat(slices.Collect(maps.Values(excused))...)
-	for _, op := range operations {
+	for _, op := range slices.Concat(operations, projectOperations) {
 		listed = append(listed, op.routes...)
 	}
 	for _, m := range regexp.MustCompile(`HandleFunc\("([^"]+)"`).FindAllStringSubmatch(string(source), -1) {

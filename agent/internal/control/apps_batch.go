@@ -23,16 +23,21 @@ type draft struct {
 	changing []int // the index of the operation of each command; some operations need none
 
 	requestID string   // the idempotency key of the batch, or ""
+	steps     []step   // the operations
 	revisions []uint64 // by operation
 	current   int      // the index of the operation that runs
 }
 
 // requestIDOf returns the idempotency key under which an operation is committed if it has a log entry of its own.
 func (d *draft) requestIDOf(operation int) string {
-	if d.requestID == "" {
+	return stepRequestID(d.requestID, d.steps[operation].key)
+}
+
+func stepRequestID(requestID, stepKey string) string {
+	if requestID == "" {
 		return ""
 	}
-	return d.requestID + "/" + strconv.Itoa(operation)
+	return requestID + "/" + stepKey
 }
 
 // add applies the command of the current operation to the draft's state. It leaves out a command that an earlier attempt of
@@ -56,40 +61,38 @@ func (d *draft) add(cmd state.Command) (state.Result, error) {
 	return res, nil
 }
 
+// step is one of several operations that are committed together.
+type step struct {
+	name api.Operation // the action and its target; the body is not read
+	key  string        // identifies the step among those of its request, also when the request is repeated
+	// run calls the operation within the draft. It returns the place in its answer for the revision, which is known only
+	// after the commit.
+	run func(*transaction) (revision *uint64, _ error)
+}
+
 // batch checks several operations, and commits them only if none is refused.
-func (ctl *Control) batch(ctx context.Context, tx *transaction, req api.BatchRequest) (api.BatchResponse, error) {
+func (ctl *Control) batch(ctx context.Context, tx *transaction, req api.BatchRequest) (resp api.BatchResponse, _ error) {
 	if n := len(req.Operations); n == 0 || n > state.MaxApps {
-		return api.BatchResponse{}, api.Errorf(api.CodeInvalid, "read batch: it has %d operations, want 1 to %d", n, state.MaxApps)
+		return resp, api.Errorf(api.CodeInvalid, "read batch: it has %d operations, want 1 to %d", n, state.MaxApps)
 	}
-	state, err := tx.read(ctx)
+	st, err := tx.read(ctx)
 	if err != nil {
-		return api.BatchResponse{}, err
-	}
-	d := &draft{base: state, state: state, requestID: tx.caller.RequestID, revisions: slices.Repeat([]uint64{state.Revision()}, len(req.Operations))}
-	begun := state.HasAccepted(d.requestID) // whether an earlier leader has committed the request, or a part of it
-	for i := range req.Operations {
-		begun = begun || state.HasAccepted(d.requestIDOf(i))
+		return resp, err
 	}
 
-	answers, err := ctl.draftAll(ctx, tx, d, req)
-	if err != nil && begun {
-		return api.BatchResponse{}, api.Errorf(api.CodeUnknown,
-			"commit change: it was accepted at least in part, but the answer was lost (%v); see ganglion status before you try again", err)
-	} else if err != nil {
-		return api.BatchResponse{}, err
+	var steps []step
+	answers := make([]draftedAnswer, len(req.Operations))
+	for i, op := range req.Operations {
+		steps = append(steps, step{name: op, key: strconv.Itoa(i), run: func(tx *transaction) (_ *uint64, err error) {
+			answers[i], err = ctl.draftOperation(ctx, tx, op)
+			return answers[i].revision, err
+		}})
+	}
+	if err := runSteps(ctx, tx, st, req.Project, steps, req.DryRun); err != nil {
+		return resp, err
 	}
 
-	if !req.DryRun {
-		if committed, err := commitAll(ctx, tx, d); err != nil && (begun || committed > 0) {
-			return api.BatchResponse{}, partlyCommitted(mesh.APIError(err), req.Operations, d.changing[committed])
-		} else if err != nil {
-			return api.BatchResponse{}, err
-		}
-	}
-
-	var resp api.BatchResponse
-	for i, a := range answers {
-		*a.revision = d.revisions[i]
+	for _, a := range answers {
 		encoded, err := json.Marshal(a.response)
 		if err != nil {
 			return resp, err
@@ -99,28 +102,59 @@ func (ctl *Control) batch(ctx context.Context, tx *transaction, req api.BatchReq
 	return resp, nil
 }
 
+// runSteps checks the steps in order, beginning with the state st. Unless it refuses one or dryRun is set, it then commits
+// them. project is set if the steps stand for that whole project.
+func runSteps(ctx context.Context, tx *transaction, st *state.State, project string, steps []step, dryRun bool) error {
+	d := &draft{base: st, state: st, requestID: tx.caller.RequestID, steps: steps, revisions: slices.Repeat([]uint64{st.Revision()}, len(steps))}
+	begun := st.HasAccepted(d.requestID) // whether an earlier leader has committed the request, or a part of it
+	var names []api.Operation
+	for i, s := range steps {
+		begun, names = begun || st.HasAccepted(d.requestIDOf(i)), append(names, s.name)
+	}
+
+	var revisions []*uint64
+	err := tx.caller.CheckCoversProject(st, api.BatchRequest{Operations: names, Project: project})
+	if err == nil {
+		revisions, err = d.runAll(*tx)
+	}
+	if err != nil && begun {
+		return api.Errorf(api.CodeUnknown,
+			"commit change: it was accepted at least in part, but the answer was lost (%v); see ganglion status before you try again", err)
+	} else if err != nil {
+		return err
+	}
+
+	if !dryRun {
+		if committed, err := commitAll(ctx, tx, d); err != nil && (begun || committed > 0) {
+			return partlyCommitted(mesh.APIError(err), names, d.changing[committed])
+		} else if err != nil {
+			return err
+		}
+	}
+	for i, revision := range revisions {
+		*revision = d.revisions[i]
+	}
+	return nil
+}
+
 // draftedAnswer is the response to one operation of a batch. Its revision is known only after the commit.
 type draftedAnswer struct {
 	response any     // a pointer, for encoding
 	revision *uint64 // points into response
 }
 
-// draftAll runs the operations of a batch against the draft, and returns their answers.
-func (ctl *Control) draftAll(ctx context.Context, tx *transaction, d *draft, req api.BatchRequest) (answers []draftedAnswer, _ error) {
-	if err := tx.caller.CheckCoversProject(d.state, req); err != nil {
-		return nil, err
-	}
-	drafting := *tx
-	drafting.draft = d
-	for i, op := range req.Operations {
+// runAll runs the steps against the draft, and returns the places for their revisions.
+func (d *draft) runAll(tx transaction) (revisions []*uint64, _ error) {
+	tx.draft = d
+	for i, s := range d.steps {
 		d.current = i
-		answer, err := ctl.draftOperation(ctx, &drafting, op)
+		revision, err := s.run(&tx)
 		if err != nil {
 			return nil, err
 		}
-		answers = append(answers, answer)
+		revisions = append(revisions, revision)
 	}
-	return answers, nil
+	return revisions, nil
 }
 
 // draftOperation calls the operation that one entry of a batch names.

@@ -69,19 +69,20 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 	out.Revision, out.Changes, out.Versions = st.Revision(), []intent.Change{}, map[string]string{name: before.Version}
 	if req.Body.To == "" {
 		if out.GivenUp, out.Why = before.RolledBackVersion(); out.GivenUp != "" {
-			out.Earlier = before.DefaultRollbackVersion()
+			out.Earlier = st.RollbackVersion(before)
 			return out, nil
 		}
 	}
 
-	target, kept := before.Versions[cmp.Or(req.Body.To, before.DefaultRollbackVersion())]
+	version := cmp.Or(req.Body.To, st.RollbackVersion(before))
+	target, kept := before.Versions[version]
 	if err := tx.caller.CheckRollback(st, before, target); err != nil && kept {
 		return api.RollbackResponse{}, err
 	}
-	if err := before.CheckRollback(cmp.Or(req.Body.To, before.DefaultRollbackVersion())); err != nil && kept {
+	if err := before.CheckRollback(version); err != nil && kept {
 		return api.RollbackResponse{}, api.Errorf(api.CodeRejected, "%v", err)
 	}
-	if err := ctl.checkRollbackPackages(ctx, before, cmp.Or(req.Body.To, before.DefaultRollbackVersion())); err != nil {
+	if err := ctl.checkRollbackPackages(ctx, before, version); err != nil {
 		return api.RollbackResponse{}, err
 	}
 	if kept {
@@ -93,9 +94,9 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 
 	cmd := state.Rollback{App: name, To: req.Body.To, At: time.Now().Unix()}
 	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
-	// means.
-	if tx.caller.Rights().Scoped() {
-		cmd.To = cmp.Or(req.Body.To, before.DefaultRollbackVersion())
+	// means. The state machine also does not know the default of a scheduled job.
+	if tx.caller.Rights().Scoped() || version != before.DefaultRollbackVersion() {
+		cmd.To = version
 	}
 	res, err := tx.commit(ctx, state.Command{Rollback: &cmd})
 	if err != nil {

@@ -34,6 +34,10 @@ var (
 	Scale           = newOp(rights.WriteApp, (*Control).scale)
 	ActOnApp        = newOp(rights.WriteApp, (*Control).actOnApp)
 
+	RollbackSet = newOp(rights.WriteAny, (*Control).rollbackSet)
+	MoveSet     = newOp(rights.WriteAny, (*Control).moveSet)
+	RecoverSet  = newOp(rights.WriteAny, (*Control).recoverSet)
+
 	ListKeptData        = newOp(rights.ReadAny, (*Control).listKeptData)
 	DeleteKeptData      = newOp(rights.WriteMesh, (*Control).deleteKeptData)
 	DeleteLocalKeptData = newOp(rights.AsAgent, (*Control).deleteLocalKeptData)

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -64,3 +65,24 @@ func checkProjectTakeover(state *state.State, req api.ApplyRequest) error {
 	}
 	return nil
 }
+
+// readSet returns the state and all apps of a set. A set of which the caller may see no app counts as unknown.
+func readSet(ctx context.Context, tx *transaction, verb, set string) (*state.State, []state.App, error) {
+	st, err := tx.read(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	apps := slices.DeleteFunc(st.Apps(), func(a state.App) bool { return a.Set != set })
+	if set == "" || !slices.ContainsFunc(apps, func(a state.App) bool { return tx.caller.Rights().Covers(a.Spec.Name) }) {
+		return nil, nil, api.Errorf(api.CodeNotFound, "%s: there is no project %q (ganglion status)", verb, clip.Text(set))
+	}
+	return st, apps, nil
+}
+
+// setStep returns a step of an operation on a whole set.
+func setStep(action api.BatchAction, target string, run func(*transaction) (*uint64, error)) step {
+	return step{name: api.Operation{Action: action, Target: target}, key: setStepKey(action, target), run: run}
+}
+
+// setStepKey identifies a step by its name. A repeated request finds its steps anew, so their positions may differ.
+func setStepKey(action api.BatchAction, target string) string { return string(action) + "/" + target }

@@ -18,11 +18,23 @@ func (c Caller) CheckCoversProject(st *state.State, req api.BatchRequest) error 
 	hidden := slices.DeleteFunc(state.KeysOf(st.DeclarationsInSet(req.Project)), rights.Covers)
 	for _, op := range req.Operations {
 		if slices.ContainsFunc(hidden, func(key string) bool { return alsoConcerns(st, op, key) }) {
-			return api.Errorf(api.CodeDenied, "%s %s: the project has more than operator %s may change (%s); name single apps, or ask for a token with more rights",
-				clip.Text(string(op.Action)), clip.Text(req.Project), c.Operator.Name, c.Operator.Rights)
+			return c.projectOutOfScope(op.Action, req.Project)
 		}
 	}
 	return nil
+}
+
+// CheckCoversApply refuses the rollback of a project's apply, unless the caller's token covers all apps of that apply.
+func (c Caller) CheckCoversApply(project string, apps []state.App) error {
+	if slices.ContainsFunc(apps, func(a state.App) bool { return !c.Rights().Covers(a.Spec.Name) }) {
+		return c.projectOutOfScope(api.BatchRollback, project)
+	}
+	return nil
+}
+
+func (c Caller) projectOutOfScope(action api.BatchAction, project string) error {
+	return api.Errorf(api.CodeDenied, "%s %s: the project has more than operator %s may change (%s); name single apps, or ask for a token with more rights",
+		clip.Text(string(action)), clip.Text(project), c.Operator.Name, c.Operator.Rights)
 }
 
 // alsoConcerns reports whether an operation on a whole project, of which op is a part, would change a declaration.
@@ -49,7 +61,7 @@ func alsoConcerns(st *state.State, op api.Operation, key string) bool {
 	case api.BatchRollback: // only the apps that got their versions from one apply go back together
 		target, _ := st.App(op.Target)
 		givenUp, _ := app.RolledBackVersion()
-		return !app.Spec.Once && givenUp == "" && app.DefaultRollbackVersion() != "" && lastAppliedIndex(app) == lastAppliedIndex(target)
+		return !app.Spec.Once && givenUp == "" && st.RollbackVersion(app) != "" && lastAppliedIndex(app) == lastAppliedIndex(target)
 	}
 	return op.Action == api.BatchDelete
 }

@@ -40,6 +40,10 @@ func (s *Server) addAppRoutes() {
 	s.HandleFunc("POST /v1/apps/{app}/scale", s.atLeader(control.Scale.Bind(nameAndBody)))
 	s.HandleFunc("POST /v1/apps/{app}/{verb}", s.atLeader(control.ActOnApp.Bind(appAction)))
 
+	s.HandleFunc("POST /v1/sets/{set}/rollback", s.atLeader(control.RollbackSet.Bind(nameAndOptionalBody)))
+	s.HandleFunc("POST /v1/sets/{set}/move", s.atLeader(control.MoveSet.Bind(nameAndBody)))
+	s.HandleFunc("POST /v1/sets/{set}/recover", s.atLeader(control.RecoverSet.Bind(nameAndBody)))
+
 	s.HandleFunc("GET /v1/kept", s.atLeader(control.ListKeptData.Bind(noInput)))
 	s.HandleFunc("DELETE /v1/kept/{id}", s.atLeader(control.DeleteKeptData.Bind(pathName)))
 	s.HandleFunc("DELETE /v1/local/kept/{id}", s.onThisHost(control.DeleteLocalKeptData.Bind(pathName)))

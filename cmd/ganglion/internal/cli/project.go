@@ -24,34 +24,17 @@ func appsInProject(list []topology.AppStatus, project string) []topology.AppStat
 	return slices.DeleteFunc(slices.Clone(list), func(st topology.AppStatus) bool { return st.Set != project })
 }
 
-// dependencyWaves groups apps into batches so that each app comes before the apps that it depends on. Apps with circular
-// dependencies share the last batch.
-func dependencyWaves(apps []intent.App) (list [][]string) {
-	for apps = slices.Clone(apps); len(apps) > 0; {
-		needed := map[string]bool{}
-		for _, a := range apps {
-			names := slices.Concat(a.After, a.Partners())
-			for _, ref := range a.References() {
-				names = append(names, ref.App)
-			}
-			for _, name := range names {
-				needed[name] = needed[name] || name != a.Name
-			}
-		}
-
-		// In a cycle every app is needed by another, so take them all.
-		if !slices.ContainsFunc(apps, func(a intent.App) bool { return !needed[a.Name] }) {
-			clear(needed)
-		}
-		var wave []string
-		for _, a := range apps {
-			if !needed[a.Name] {
-				wave = append(wave, a.Name)
-			}
-		}
-		list, apps = append(list, wave), slices.DeleteFunc(apps, func(a intent.App) bool { return !needed[a.Name] })
+// reportJoined prints each but the last of the errors that errors.Join has joined, and returns the last.
+func reportJoined(c *cli, err error) error {
+	joined, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // only the outermost error is a list of failures
+	if !ok {
+		return err
 	}
-	return list
+	var failures []string
+	for _, failure := range joined.Unwrap() {
+		failures = append(failures, failure.Error())
+	}
+	return reportAllFailures(c, failures)
 }
 
 // runProject stops, starts or restarts all apps of a project. Stopping takes each app before the apps that it depends on.
@@ -69,7 +52,7 @@ func (c *stopStartRestartCmd) runProject(ctx context.Context, project string) er
 		}
 	}
 
-	order := dependencyWaves(in.Apps)
+	order := state.DependencyWaves(in.Apps)
 	if c.verb != "stop" {
 		slices.Reverse(order)
 	}
@@ -132,7 +115,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 
 	change, err := c.mesh().DeleteSet(ctx, project)
 	if isCode(err, api.CodeDenied) && len(in.Apps) > 0 { // an operator limited to named apps may not prune, and must name them
-		return deleteAppsOfProject(ctx, c, project, slices.Concat(dependencyWaves(in.Apps)...), detach, timeout)
+		return deleteAppsOfProject(ctx, c, project, slices.Concat(state.DependencyWaves(in.Apps)...), detach, timeout)
 	} else if err != nil {
 		return err
 	}
