@@ -121,10 +121,7 @@ type SetRestoreRequest struct {
 	Target, Mesh string    // the backup target, and the mesh that made the backups; see api.BackupChoice
 	At           time.Time // restore the last backups up to this time; see api.BackupChoice
 	Host         string    // the host to restore on; see api.RecoverRequest
-	// Choose is called when a copy has several unrelated backup histories, for example because it once started over with an
-	// empty volume. It receives the default backup and the alternatives, and must return one of them. If Choose is nil, the
-	// default is used with a warning.
-	Choose func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error)
+	RestoreQuestions
 }
 
 // SetRestore is a plan to restore all copies of a set of apps from backups.
@@ -198,7 +195,7 @@ func (r *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.B
 			cmp.Or(r.req.App, "project "+r.req.Set), cp.Copy)
 	case len(doubt.Others) == 0 || r.req.Choose == nil:
 		r.Warnings = append(r.Warnings, doubt.Warnings()...)
-		return backups, nil
+		return backups, doubt.CheckDefault(backups[len(backups)-1])
 	}
 
 	last, err := r.req.Choose(backups[len(backups)-1], doubt)
@@ -254,8 +251,40 @@ func (r *SetRestore) recoverRequest(b api.Backup) api.RecoverRequest {
 }
 
 // Run restores the copies, and waits until they are ready. Even on failure, it returns the copies restored so far.
-// Dependencies such as databases are restored last, so that they never refer to files that a later step replaces.
-func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
+// Before a dump is loaded into a running app, it backs up the app's present data.
+func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, _ error) {
+	for _, planned := range r.Copies {
+		if err := r.client.savePresentData(ctx, planned, r.req.RestoreQuestions, timeout); err != nil {
+			return nil, err
+		}
+	}
+
+	done, err := r.restoreCopies(ctx, timeout)
+	if err == nil || len(done) == len(r.Copies) {
+		return done, err
+	}
+	var left []string
+	for _, planned := range r.Copies[:len(r.Copies)-len(done)] {
+		left = append(left, planned.Copy)
+	}
+	return done, fmt.Errorf("%w; %d of %d copies are restored; left to restore: %s; fix the cause, and %s",
+		err, len(done), len(r.Copies), strings.Join(left, ", "), repeatRestoreAdvice(r.Copies))
+}
+
+// repeatRestoreAdvice says how to retry a failed restore with the same backups. Restoring into a running database
+// first backs up its current data, and a plain retry would pick that new backup. In that case the advice pins the time with
+// --at.
+func repeatRestoreAdvice(copies []api.RecoverResponse) string {
+	if !slices.ContainsFunc(copies, func(r api.RecoverResponse) bool { return r.Live }) {
+		return "run the command again"
+	}
+	newest := slices.MaxFunc(copies, func(a, b api.RecoverResponse) int { return a.Taken.Compare(b.Taken) })
+	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
+}
+
+// restoreCopies begins with the last copy. Dependencies such as databases are so restored last, and never refer to files that a
+// later step replaces.
+func (r *SetRestore) restoreCopies(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
 	// Stop clustered apps first, because a running member would overwrite a restored one. For the same reason they stay
 	// stopped after a failure.
 	if err := r.stopOrStartReplicatedApps(ctx, Stop, timeout); err != nil {
@@ -270,7 +299,7 @@ func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 
 	var changes []*Change[api.RecoverResponse]
 	for _, planned := range slices.Backward(r.Copies) {
-		change, err := r.client.Recover(ctx, planned.Backup.Copy, r.recoverRequest(*planned.Backup))
+		change, err := r.client.sendRecovery(ctx, planned.Backup.Copy, r.recoverRequest(*planned.Backup))
 		if err != nil {
 			return done, err
 		}
@@ -304,11 +333,7 @@ func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 
 // stopOrStartReplicatedApps stops or starts the apps whose copies replicate data among themselves, and waits until that is done.
 func (r *SetRestore) stopOrStartReplicatedApps(ctx context.Context, verb Verb, timeout time.Duration) error {
-	var changes []*Change[api.ApplyResponse]
-	batch := r.client.NewBatch("")
-	for _, app := range r.Stops {
-		changes = append(changes, batch.Control(verb, app))
-	}
+	batch, changes := r.client.newControlBatch(verb, "", r.Stops)
 	if err := batch.Commit(ctx); err != nil {
 		return err
 	}

@@ -63,3 +63,11 @@ func TestChooseConsistentBackups(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedRestoreSkipsTheSafetyDump(t *testing.T) {
+	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
+	got := repeatRestoreAdvice([]api.RecoverResponse{{Live: true, Taken: noon.Add(-time.Minute)}, {Taken: noon}})
+	if !strings.HasSuffix(got, "--at 2027-01-01T12:00:00Z") {
+		t.Error(got)
+	}
+}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -42,6 +43,24 @@ func (c *Client) MembersOn(ctx context.Context, host string) (members []string, 
 		add(st)
 	}
 	return members, err
+}
+
+// ReplaceMembers calls ReplaceMember for each member in turn, and passes each success to replaced. After a failure it replaces
+// no further copy of the same app, because two copies without data would endanger its quorum. The error joins all failures.
+func (c *Client) ReplaceMembers(ctx context.Context, members []string, timeout time.Duration, replaced func(member, host string)) error {
+	var failures []error
+	failedMember := map[string]string{} // for each app, the member whose replacement failed
+	for _, member := range members {
+		app, _ := splitTarget(member)
+		if first := failedMember[app]; first != "" {
+			c.notifyf(NoticeWarning, "%s stays down, because the replacement of %s has failed", member, first)
+		} else if host, err := c.ReplaceMember(ctx, member, timeout); err != nil {
+			failedMember[app], failures = member, append(failures, err)
+		} else {
+			replaced(member, host)
+		}
+	}
+	return errors.Join(failures...)
 }
 
 // ReplaceMember recovers one copy of a quorum-based app, such as etcd, from the loss of its host. It starts the copy

@@ -93,10 +93,13 @@ func meshFromState(st *state.State) *load.DeployedState {
 }
 
 // DeleteSet removes all declarations of a set, such as a Compose project, in one step. As with Client.Delete, hosts keep the
-// data for a while, and Change.Wait returns when the copies have ended. An operator who is limited to this set may call it;
-// one who is limited to named apps may not.
+// data for a while, and Change.Wait returns when the copies have ended. An operator who is limited to named apps may call it
+// if those are all that the set has.
 func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
+	if isCode(err, api.CodeDenied) { // such an operator may not prune, and must name the apps
+		resp, err = c.deleteAppsOfSet(ctx, set, err)
+	}
 	c.warnOfLostProtection(resp)
 	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
 		all := progressVerdict{done: true}
@@ -114,6 +117,32 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 		return all
 	}
 	return newChange(c, resp, err, waitCondition{resultApps: map[string]string{}, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+}
+
+// deleteAppsOfSet deletes the apps of a set in one batch, and merges the answers. It returns denial if the caller sees no app.
+func (c *Client) deleteAppsOfSet(ctx context.Context, set string, denial error) (all api.ApplyResponse, _ error) {
+	if set == "" { // an empty selection would be all apps of the mesh
+		return all, denial
+	}
+	in, err := c.Declared(ctx, Selection{Set: set})
+	if err != nil || len(in.Apps) == 0 {
+		return all, denial
+	}
+
+	batch := c.NewBatch(set)
+	var changes []*Change[api.ApplyResponse]
+	for _, app := range slices.Concat(state.DependencyWaves(in.Apps)...) {
+		changes = append(changes, batch.Delete(app))
+	}
+	if err := batch.send(ctx, false); err != nil {
+		return all, err
+	}
+	for _, change := range changes {
+		one := change.Response
+		all.Revision = max(all.Revision, one.Revision)
+		all.Changes, all.Data, all.Dangling = append(all.Changes, one.Changes...), append(all.Data, one.Data...), append(all.Dangling, one.Dangling...)
+	}
+	return all, nil
 }
 
 func (c *Client) warnOfLostProtection(resp api.ApplyResponse) {

@@ -225,13 +225,7 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	app, _ := splitTarget(cp.Copy)
 	st, err := c.Status(ctx, app)
 	if d := dataOfCopy(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // otherwise an earlier run has already begun to restore this copy
-		var change *Change[api.RecoverResponse]
-		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.cutoff}}); err == nil {
-			*usedBackups = append(*usedBackups, *change.Response.Backup)
-			for _, line := range change.Response.Doubt.Warnings() {
-				c.notifyf(NoticeWarning, "%s", line)
-			}
-		}
+		err = r.beginRestore(ctx, cp.Copy, usedBackups)
 	}
 	if err != nil {
 		return topology.CopyData{}, err
@@ -255,4 +249,23 @@ func dataOfCopy(st AppStatus, id string) topology.CopyData {
 		}
 	}
 	return topology.CopyData{}
+}
+
+// beginRestore begins to restore a copy from its default backup, and adds that backup to used. It takes one that may be empty
+// too, because it holds the data that the copy last had.
+func (r *Rebuild) beginRestore(ctx context.Context, id string, used *[]api.Backup) error {
+	takeDefault := func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
+		for _, line := range doubt.Warnings() {
+			r.client.notifyf(NoticeWarning, "%s", line)
+		}
+		return last, nil
+	}
+	plan, err := r.client.PlanRecovery(ctx, id, api.RecoverRequest{Backup: &api.BackupChoice{At: r.cutoff}}, RestoreQuestions{Choose: takeDefault})
+	if err == nil {
+		_, err = plan.Begin(ctx, 0)
+	}
+	if err == nil {
+		*used = append(*used, *plan.Planned.Backup)
+	}
+	return err
 }

@@ -17,7 +17,23 @@ import (
 // Recover replaces the data of a copy such as "db/0" and restarts it. The source is a mirror, a backup, or old data that a
 // host has kept. The replaced data is set aside on its host, not deleted. An app with one copy needs no number. Do not
 // call Wait on the result of a dry run.
+//
+// For a backup, Recover is PlanRecovery without questions, followed by Recovery.Begin.
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
+	if req.Backup == nil || req.DryRun {
+		return c.sendRecovery(ctx, target, req)
+	}
+	plan, err := c.PlanRecovery(ctx, target, req, RestoreQuestions{})
+	if err != nil {
+		return nil, err
+	}
+	for _, line := range plan.Planned.Doubt.Warnings() {
+		c.notifyf(NoticeWarning, "%s", line)
+	}
+	return plan.Begin(ctx, 0)
+}
+
+func (c *Client) sendRecovery(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
 	return newChange(c, resp, err, recoveryCondition(target, resp))

@@ -105,6 +105,16 @@ type BackupDoubt struct {
 	MayBeEmpty bool `json:"may_be_empty,omitempty"`
 }
 
+// CheckDefault refuses to restore the chosen backup by default if it may be empty.
+func (d BackupDoubt) CheckDefault(chosen Backup) error {
+	if !d.MayBeEmpty || len(d.Others) == 0 {
+		return nil
+	}
+	return Errorf(CodeInvalid, "restore %s: its only backup since it began anew may be empty; "+
+		"say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
+		clip.Text(chosen.Copy), d.Others[len(d.Others)-1].ID, chosen.ID)
+}
+
 // Warnings returns one warning for each alternative to the chosen backup, with a hint on how to restore that one instead.
 func (d BackupDoubt) Warnings() (out []string) {
 	for _, b := range d.Others {

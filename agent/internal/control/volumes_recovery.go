@@ -236,6 +236,9 @@ func (ctl *Control) findRestoreSource(
 			return state.Source{}, err
 		}
 		b := series[len(series)-1]
+		if err := doubt.CheckDefault(b); err != nil && !req.DryRun { // a dry run lists the alternatives
+			return state.Source{}, err
+		}
 		resp.Backup, resp.Doubt = &b, doubt
 		from := state.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
 		if b.Dump {

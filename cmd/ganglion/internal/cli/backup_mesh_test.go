@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
@@ -94,6 +95,14 @@ func TestBackupsOfADeletedAppSurviveANewAppOfThatName(t *testing.T) {
 			t.Fatalf("want the last backup of each app: %+v", left)
 		}
 		expect(t, m.Mesh, exitUsage, "--id "+left[0].ID+" (before)", "", "backup restore shop-db --yes")
+		req := api.RecoverRequest{Backup: &api.BackupChoice{}}
+		_, ofCopy := clientOf(m.Mesh).Recover(t.Context(), "shop-db", req)
+		_, ofSet := clientOf(m.Mesh).PlanSetRestore(t.Context(), client.SetRestoreRequest{Set: "shop"})
+		for way, err := range map[string]error{"Go": ofCopy, "Go, a set": ofSet, "HTTP": m.Hosts[0].Post(t.Context(), "/v1/apps/shop-db/recover", nil, req, nil)} {
+			if !isCode(err, api.CodeInvalid) || !strings.Contains(err.Error(), "--id "+left[0].ID+" (before)") {
+				t.Errorf("%s: %v", way, err)
+			}
+		}
 
 		var out bytes.Buffer
 		c := &cli{

@@ -123,9 +123,7 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 // confirmation.
 func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, consent restoreConsent, w waitFlags) error {
 	yes := consent.yes
-	req.Choose = func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
-		return chooseBackupToRestore(c, last, doubt, yes)
-	}
+	req.RestoreQuestions = consent.questions(c)
 	plan, err := c.mesh().PlanSetRestore(ctx, req)
 	if err != nil {
 		return err
@@ -146,58 +144,19 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, c
 		return err
 	}
 
-	for _, r := range plan.Copies {
-		if app, _, _ := strings.Cut(r.Copy, "/"); r.Live {
-			if err := backUpBeforeDumpLoad(ctx, c, app, r.Backup.ID, consent, w.timeout); err != nil {
-				return err
-			}
-		}
-	}
-
 	done, err := plan.Run(ctx, w.timeout)
 	for _, r := range done {
 		fmt.Fprintf(cmp.Or(c.outUnlessJSON(w.format), io.Discard), "%s: has its data on %s from %s\n", r.Copy, r.To, recoverySourceText(r, time.Now()))
 	}
-	switch {
-	case err != nil && len(done) < len(plan.Copies):
-		var left []string
-		for _, r := range plan.Copies[:len(plan.Copies)-len(done)] { // the restore begins with the last copy
-			left = append(left, r.Copy)
-		}
-		return fmt.Errorf("%w; %d of %d copies are restored; left to restore: %s; fix the cause, and %s",
-			err, len(done), len(plan.Copies), strings.Join(left, ", "), repeatRestoreAdvice(plan.Copies))
-	case err == nil && w.format.isJSON():
+	if err == nil && w.format.isJSON() {
 		return c.printJSON(done)
 	}
 	return err
 }
 
-// repeatRestoreAdvice tells the user how to retry a failed restore with the same backups. Restoring into a running database
-// first backs up its current data, and a plain retry would pick that new backup. In that case the advice pins the time with
-// --at.
-func repeatRestoreAdvice(copies []api.RecoverResponse) string {
-	if !slices.ContainsFunc(copies, func(r api.RecoverResponse) bool { return r.Live }) {
-		return "run the command again"
-	}
-	newest := slices.MaxFunc(copies, func(a, b api.RecoverResponse) int { return a.Taken.Compare(b.Taken) })
-	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
-}
-
-// chooseBackupToRestore picks the backup to restore when a copy has several unrelated backup histories. At a terminal it asks
-// the user, and otherwise it takes the default. It refuses to guess if the default is the first backup since the copy
-// started over, because that backup may hold no data.
-func chooseBackupToRestore(c *cli, defaultBackup api.Backup, alternatives api.BackupDoubt, yes bool) (api.Backup, error) {
+// chooseBackupToRestore asks which backup to restore when a copy has several unrelated backup histories.
+func (c *cli) chooseBackupToRestore(defaultBackup api.Backup, alternatives api.BackupDoubt) (api.Backup, error) {
 	name := textfile.Escaped(defaultBackup.Copy)
-	if !c.interactive || yes {
-		if alternatives.MayBeEmpty {
-			return defaultBackup, usagef("restore %s: its only backup since it began anew may be empty; "+
-				"say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
-				name, alternatives.Others[len(alternatives.Others)-1].ID, defaultBackup.ID)
-		}
-		printWarnings(c, alternatives.Warnings()...)
-		return defaultBackup, nil
-	}
-
 	choices := append([]api.Backup{defaultBackup}, alternatives.Others...)
 	fmt.Fprintf(c.errs, "%s has backups of different data under one name. The last of each:\n", name)
 	for i, b := range choices {

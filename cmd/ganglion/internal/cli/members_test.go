@@ -4,18 +4,25 @@ package cli
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 // clusterApp declares the app kv, whose quorum is a majority.
@@ -116,32 +123,47 @@ func TestClusterIsRestoredAsAWhole(t *testing.T) {
 	})
 }
 
-func TestDumpRestoreAsksAgainIfCurrentDataIsNotBackedUp(t *testing.T) {
-	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
-		m.Form()
-		var out bytes.Buffer
-		c := &cli{
-			in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true,
-			env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client,
+// loadOfDump returns an agent that would load a dump into the running app kv, and cannot back that app up. loads counts the
+// requests that are no dry run.
+func loadOfDump(t *testing.T) (f *fakeAgent, loads *atomic.Int32) {
+	f, loads = newFakeAgent(t), new(atomic.Int32)
+	f.answer("POST /v1/apps/kv/backup", api.Errorf(api.CodeRejected, "no copy is selected"))
+	f.mux.HandleFunc("POST /v1/apps/kv/recover", func(w http.ResponseWriter, r *http.Request) {
+		var req api.RecoverRequest
+		if err := json.NewDecoder(r.Body).Decode(&req); err != nil || !req.DryRun {
+			loads.Add(1)
 		}
-		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{}, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
-			t.Errorf("%v after %q", err, &out)
-		}
-		err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{yes: true}, time.Minute)
-		if err == nil || !strings.Contains(err.Error(), "add --lose-present-data") {
-			t.Errorf("with --yes: %v", err)
-		}
-		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", restoreConsent{yes: true, losePresent: true}, time.Minute); err != nil {
-			t.Errorf("with --lose-present-data: %v", err)
-		}
+		wire.WriteJSON(w, http.StatusOK, api.RecoverResponse{Copy: "kv/0", To: "h1", Live: true, Backup: &api.Backup{ID: "0123abcd", Dump: true}})
 	})
+	return f, loads
 }
 
-func TestRepeatedRestoreSkipsTheSafetyDump(t *testing.T) {
-	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
-	got := repeatRestoreAdvice([]api.RecoverResponse{{Live: true, Taken: noon.Add(-time.Minute)}, {Taken: noon}})
-	if !strings.HasSuffix(got, "--at 2027-01-01T12:00:00Z") {
-		t.Error(got)
+func TestDumpIsNotLoadedOverDataThatIsNotSaved(t *testing.T) {
+	for _, tc := range []struct {
+		flags, answers, text string
+		loads                int32
+	}{
+		{"", "y\nn\n", "Nothing keeps it", 0},
+		{"", "y\ny\n", "Nothing keeps it", 1},
+		{"--yes", "y\n", "add --lose-present-data", 0},
+		{"--yes --lose-present-data", "", "is not saved: no copy is selected", 1},
+	} {
+		f, loads := loadOfDump(t)
+		var out bytes.Buffer
+		c := &cli{
+			in: iotest.OneByteReader(strings.NewReader(tc.answers)), out: &out, errs: &out, interactive: true,
+			env: func(string) (string, bool) { return "", false }, agent: f.inProcess(),
+		}
+		code := c.run(t.Context(), strings.Fields("backup restore kv --detach "+tc.flags))
+		if loads.Load() != tc.loads || (code == 0) != (tc.loads == 1) || !strings.Contains(out.String(), tc.text) {
+			t.Errorf("%+v: exit %d after %d loads:\n%s", tc, code, loads.Load(), &out)
+		}
+	}
+
+	f, loads := loadOfDump(t)
+	_, err := client.New(hidden.With(client.Config{}, f.inProcess())).Recover(t.Context(), "kv", api.RecoverRequest{Backup: &api.BackupChoice{}})
+	if loads.Load() != 0 || !strings.Contains(errorText(err), "its present data cannot be saved") {
+		t.Errorf("from Go: %v after %d loads", err, loads.Load())
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -30,70 +29,18 @@ func reportJoined(c *cli, err error) error {
 	if !ok {
 		return err
 	}
-	var failures []string
-	for _, failure := range joined.Unwrap() {
-		failures = append(failures, failure.Error())
+	failures := joined.Unwrap()
+	for _, failure := range failures[:len(failures)-1] {
+		fmt.Fprintln(c.errs, textfile.Escaped(failure.Error()))
 	}
-	return reportAllFailures(c, failures)
+	return failures[len(failures)-1]
 }
 
-// runProject stops, starts or restarts all apps of a project. Stopping takes each app before the apps that it depends on.
-// Restarting uses the reverse order, and skips jobs. Starting takes all apps at once, because their "after" fields already
-// order the start.
+// runProject stops, starts or restarts all apps of a project.
 func (c *stopStartRestartCmd) runProject(ctx context.Context, project string) error {
-	in, err := c.cli.mesh().Declared(ctx, client.Selection{Set: project})
-	if err != nil {
-		return err
-	}
-	if c.verb == "restart" {
-		in.Apps = slices.DeleteFunc(in.Apps, func(app intent.App) bool { return app.Once || app.Schedule != "" })
-		if len(in.Apps) == 0 {
-			return usagef("restart %s: the project has only jobs; name the one to run again", project)
-		}
-	}
-
-	order := state.DependencyWaves(in.Apps)
-	if c.verb != "stop" {
-		slices.Reverse(order)
-	}
-	if c.verb == "start" {
-		order = [][]string{slices.Concat(order...)}
-	}
-
-	// Each wave waits for the one before, so the leader first checks all of them.
-	all, _ := c.newBatch(project, slices.Concat(order...))
-	if err := all.Check(ctx); err != nil {
-		return err
-	}
-
-	var failures []string
-	for n, wave := range order {
-		batch, changes := c.newBatch("", wave)
-		if err := batch.Commit(ctx); err != nil {
-			if len(order) == 1 {
-				return err
-			}
-			printWarnings(c.cli, failures...)
-			return fmt.Errorf("%w; left to %s: %s", err, c.verb, strings.Join(slices.Concat(order[n:]...), ", "))
-		}
-		for i, app := range wave {
-			if err := c.awaitAndPrint(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
-				return err
-			} else if err != nil {
-				failures = append(failures, err.Error())
-			}
-		}
-	}
-	return reportAllFailures(c.cli, failures)
-}
-
-// newBatch returns a batch that stops, starts or restarts apps, and the change of each app.
-func (c *stopStartRestartCmd) newBatch(project string, apps []string) (batch *client.Batch, changes []*client.Change[api.ApplyResponse]) {
-	batch = c.cli.mesh().NewBatch(project)
-	for _, app := range apps {
-		changes = append(changes, batch.Control(client.Verb(c.verb), app))
-	}
-	return batch, changes
+	return reportJoined(c.cli, c.cli.mesh().ControlSet(ctx, client.Verb(c.verb), project, func(app string, change *client.Change[api.ApplyResponse]) error {
+		return c.awaitAndPrint(ctx, target{app: app}, change)
+	}))
 }
 
 // deleteProject deletes all apps and other objects of a project, after a single confirmation prompt.
@@ -114,9 +61,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	}
 
 	change, err := c.mesh().DeleteSet(ctx, project)
-	if isCode(err, api.CodeDenied) && len(in.Apps) > 0 { // an operator limited to named apps may not prune, and must name them
-		return deleteAppsOfProject(ctx, c, project, slices.Concat(state.DependencyWaves(in.Apps)...), detach, timeout)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 
@@ -125,27 +70,6 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 		removed = append(removed, state.KeyOf(ch.Kind, ch.Name))
 	}
 	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
-}
-
-func deleteAppsOfProject(ctx context.Context, c *cli, project string, apps []string, detach bool, timeout time.Duration) error {
-	batch := c.mesh().NewBatch(project)
-	var changes []*client.Change[api.ApplyResponse]
-	for _, app := range apps {
-		changes = append(changes, batch.Delete(app))
-	}
-	if err := batch.Commit(ctx); err != nil {
-		return err
-	}
-
-	var failures []string
-	for i, app := range apps {
-		if err := awaitDeleted(ctx, c, app, changes[i], []string{app}, detach, timeout); ctx.Err() != nil {
-			return err
-		} else if err != nil {
-			failures = append(failures, err.Error())
-		}
-	}
-	return reportAllFailures(c, failures)
 }
 
 // printPublishedPorts prints the addresses at which the published ports of apps answer.

@@ -181,7 +181,10 @@ func TestOperatorWhoMayNotPruneDeletesAProjectAppByApp(t *testing.T) {
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}}})
 	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b", Volumes: map[string]intent.Volume{"v": {From: "a"}}}}})
 	f.answer("POST /v1/apply", api.Errorf(api.CodeDenied, "prune a set"))
-	f.answerBatch(api.ApplyResponse{}, api.ApplyResponse{})
+	deleted := func(app string) api.ApplyResponse {
+		return api.ApplyResponse{Changes: []intent.Change{{Kind: intent.ChangeApp, Name: app}}}
+	}
+	f.answerBatch(deleted("b"), deleted("a"))
 	want(t, "delete", f.run("delete", "shop", "--yes", "--detach").out, "b: deleted\na: deleted\n")
 }
 

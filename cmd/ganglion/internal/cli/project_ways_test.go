@@ -262,3 +262,41 @@ func TestProjectMovesAlikeInEachWay(t *testing.T) {
 		})
 	})
 }
+
+func TestProjectStopsInOrderByCommandAndFromGo(t *testing.T) {
+	stop := operation{line: "stop shop/", call: func(ctx context.Context, c *client.Client) error { return c.ControlSet(ctx, client.Stop, "shop", nil) }}
+	for _, send := range []way{byCommand, byGo} {
+		onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
+			expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("db", "")+service("web", "depends_on: [db]")))
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				send.expect(t, m, stop, "")
+			}()
+			for stopped := false; !stopped; virtual.Sleep(time.Millisecond) {
+				select {
+				case <-done:
+					stopped = true
+				default:
+				}
+				if db, web := len(processesOf(m, "shop-db")), len(processesOf(m, "shop-web")); web > db || stopped && db > 0 {
+					t.Errorf("db has %d processes, and web %d", db, web)
+				}
+			}
+		})
+	}
+}
+
+func TestOperatorOfAllAppsDeletesTheirProjectFromGo(t *testing.T) {
+	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("db", "")+service("web", "depends_on: [db]")))
+		operator := m.Login(api.TokenRequest{Can: topology.CanWrite, Apps: []string{"shop-db", "shop-web"}})
+		change, err := client.New(hidden.With(client.Config{}, operator)).DeleteSet(t.Context(), "shop")
+		if err == nil {
+			_, err = change.Wait(t.Context(), 0)
+		}
+		if left := m.Hosts[0].Kernel().Running(); err != nil || len(left) > 0 || len(change.Response.Changes) != 2 {
+			t.Errorf("%v; still running: %+v", err, left)
+		}
+	})
+}

@@ -35,42 +35,63 @@ type restoreConsent struct {
 	losePresent bool // load a dump even if the present data cannot be dumped
 }
 
-// recoverCopy starts a copy from a mirror, a backup or kept data. It first describes that data and asks for confirmation.
-func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, consent restoreConsent, w waitFlags) error {
-	var warned []string
-	yes := consent.yes
-
-	if !yes || req.Backup != nil {
-		r, err := planRecovery(ctx, c, t, req, yes)
-		if err != nil {
-			return err
-		}
-		warned = r.Warnings
-		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoverySourceText(r, time.Now()), r.From)
-		switch {
-		case r.Live:
-			question = fmt.Sprintf("Load %s into the running copy %s? All its peers follow, and lack the later writes.", recoverySourceText(r, time.Now()), r.Copy)
-		case r.Backup != nil && r.Backup.Dump:
-			question += " Files that the dump does not write stay with that data."
-		case len(r.Group) > 1 && r.To == r.From:
-			question += " Its " + describeGroup(r.Group) + " restarts with it."
-		case len(r.Group) > 1:
-			question += " Its " + describeGroup(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
-		}
-		if err := c.confirm(yes, "start "+r.Copy+" from "+recoverySourceText(r, time.Now()), question); err != nil {
-			return err
-		}
-		if req.Host = r.To; r.Backup != nil {
-			req.Backup.ID = r.Backup.ID
-		}
-		if r.Live {
-			if err := backUpBeforeDumpLoad(ctx, c, t.app, r.Backup.ID, consent, w.timeout); err != nil {
-				return err
-			}
+// questions returns the questions that a restore may ask the user. --yes does not agree to a loss of the present data, because
+// it was given before their backup failed.
+func (consent restoreConsent) questions(c *cli) (q client.RestoreQuestions) {
+	if c.interactive && !consent.yes {
+		q.Choose = c.chooseBackupToRestore
+	}
+	if consent.losePresent || !consent.yes {
+		q.LosePresent = func(app string, cause error) error {
+			printWarnings(c, "the present data of "+app+" is not saved: "+cause.Error())
+			return c.confirm(consent.losePresent, "restore "+app, "Overwrite the present data of "+app+" anyway? Nothing keeps it.")
 		}
 	}
+	return q
+}
 
-	change, err := c.mesh().Recover(ctx, t.String(), req)
+// recoveryQuestion asks whether to begin a planned recovery.
+func recoveryQuestion(r api.RecoverResponse) string {
+	question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoverySourceText(r, time.Now()), r.From)
+	switch {
+	case r.Live:
+		question = fmt.Sprintf("Load %s into the running copy %s? All its peers follow, and lack the later writes.", recoverySourceText(r, time.Now()), r.Copy)
+	case r.Backup != nil && r.Backup.Dump:
+		question += " Files that the dump does not write stay with that data."
+	case len(r.Group) > 1 && r.To == r.From:
+		question += " Its " + describeGroup(r.Group) + " restarts with it."
+	case len(r.Group) > 1:
+		question += " Its " + describeGroup(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
+	}
+	return question
+}
+
+// beginRecovery describes the data that a copy would start from, asks for confirmation, and commits the recovery. It also
+// returns the warnings that it has printed.
+func beginRecovery(
+	ctx context.Context, c *cli, t target, req api.RecoverRequest, consent restoreConsent, timeout time.Duration,
+) (change *client.Change[api.RecoverResponse], warned []string, err error) {
+	if consent.yes && req.Backup == nil {
+		change, err = c.mesh().Recover(ctx, t.String(), req)
+		return change, nil, err
+	}
+
+	plan, err := c.mesh().PlanRecovery(ctx, t.String(), req, consent.questions(c))
+	if err != nil {
+		return nil, nil, err
+	}
+	r := plan.Planned
+	printWarnings(c, r.Warnings...)
+	if err := c.confirm(consent.yes, "start "+r.Copy+" from "+recoverySourceText(r, time.Now()), recoveryQuestion(r)); err != nil {
+		return nil, nil, err
+	}
+	change, err = plan.Begin(ctx, timeout)
+	return change, r.Warnings, err
+}
+
+// recoverCopy starts a copy from a mirror, a backup or kept data, and prints the outcome.
+func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, consent restoreConsent, w waitFlags) error {
+	change, warned, err := beginRecovery(ctx, c, t, req, consent, w.timeout)
 	if err != nil {
 		return err
 	}
@@ -95,49 +116,6 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		fmt.Fprintf(c.out, "%s: goes with it\n", describeGroup(r.Group))
 	}
 	return nil
-}
-
-// backUpBeforeDumpLoad backs up the data that loading a dump is about to overwrite. After a failure the user may go on,
-// because a broken database is the usual reason for a restore. --yes alone does not, since it was given before the failure.
-func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, consent restoreConsent, timeout time.Duration) error {
-	var result client.Result
-	change, err := c.mesh().BackUp(ctx, app)
-	if err == nil {
-		result, err = change.Wait(ctx, timeout)
-	}
-	if err != nil {
-		if consent.yes && !consent.losePresent {
-			return fmt.Errorf("restore %s: its present data cannot be saved, so nothing was restored: %w; "+
-				"to overwrite that data for good, add --lose-present-data", app, err)
-		}
-		printWarnings(c, "the present data of "+app+" is not saved: "+err.Error())
-		return c.confirm(consent.losePresent, "restore "+app, "Overwrite the present data of "+app+" anyway? Nothing keeps it.")
-	}
-	fmt.Fprintf(c.errs, "%s: its present data is saved as backup %s, which is now the newest; to repeat this restore, say --id %s\n",
-		app, textfile.Escaped(result.Apps[0].Data[0].Backup.Snapshot), textfile.Escaped(restored))
-	return nil
-}
-
-// planRecovery dry-runs the recovery of a copy, and prints its warnings. If it is ambiguous which backup to restore, one is
-// chosen with chooseBackupToRestore and the dry run is repeated.
-func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
-	req.DryRun = true
-	planned, err := c.mesh().Recover(ctx, t.String(), req)
-	if err != nil {
-		return api.RecoverResponse{}, err
-	}
-	r := planned.Response
-	if len(r.Doubt.Others) == 0 {
-		printWarnings(c, r.Warnings...)
-		return r, nil
-	}
-
-	b, err := chooseBackupToRestore(c, *r.Backup, r.Doubt, yes)
-	if err != nil {
-		return r, err
-	}
-	req.Backup.ID = b.ID
-	return planRecovery(ctx, c, t, req, yes)
 }
 
 // recoverySourceText says where the recovered data comes from, and how old it is. The source is a mirror, a backup, or old

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -124,22 +123,9 @@ func replaceClusterMembers(ctx context.Context, c *cli, removed string, agreed, 
 		return nil
 	}
 
-	// After a failure, replace no more copies of the same app. Replacements start without data, and two such copies at once
-	// would endanger its quorum. Other apps are still repaired.
-	var failures []error
-	failedMember := map[string]string{} // for each app, the member whose replacement failed
-	for _, member := range members {
-		app, _, _ := strings.Cut(member, "/")
-		if first := failedMember[app]; first != "" {
-			printWarnings(c, member+" stays down, because the replacement of "+first+" has failed")
-		} else if host, err := c.mesh().ReplaceMember(ctx, member, timeout); err != nil {
-			failedMember[app] = member
-			failures = append(failures, err)
-		} else {
-			fmt.Fprintf(c.errs, "%s: runs on %s and is ready\n", member, host)
-		}
-	}
-	return errors.Join(failures...)
+	return c.mesh().ReplaceMembers(ctx, members, timeout, func(member, host string) {
+		fmt.Fprintf(c.errs, "%s: runs on %s and is ready\n", member, host)
+	})
 }
 
 // hostCleanupLabels returns display labels for the things that must be gone after a host is removed, such as its copies and
