@@ -22,11 +22,6 @@ import (
 type SetChange[R any] struct {
 	Response R // the leader's response to the request
 
-	setWait
-}
-
-// setWait waits for the parts of a SetChange.
-type setWait struct {
 	parts     []setPart
 	shortfall []error
 	// finally runs after all parts have succeeded, and may still fail the wait. It may be nil.
@@ -48,13 +43,13 @@ type PartResult struct {
 }
 
 // Shortfall returns an error for each part of the request that the leader could not begin, joined as by errors.Join.
-func (w *setWait) Shortfall() error { return errors.Join(w.shortfall...) }
+func (ch *SetChange[R]) Shortfall() error { return errors.Join(ch.shortfall...) }
 
 // Wait waits for each part in turn, as Change.Wait does, and returns those that have succeeded. The error joins those of the
 // other parts and that of Shortfall. Each of them wraps a *ChangeError.
-func (w *setWait) Wait(ctx context.Context, timeout time.Duration) (done []PartResult, _ error) {
+func (ch *SetChange[R]) Wait(ctx context.Context, timeout time.Duration) (done []PartResult, _ error) {
 	var failures []error
-	for _, part := range w.parts {
+	for _, part := range ch.parts {
 		switch result, err := part.wait(ctx, timeout); {
 		case err == nil:
 			done = append(done, PartResult{part.name, result})
@@ -64,8 +59,8 @@ func (w *setWait) Wait(ctx context.Context, timeout time.Duration) (done []PartR
 			failures = append(failures, part.explain(err))
 		}
 	}
-	if failures = append(failures, w.shortfall...); len(failures) == 0 && w.finally != nil {
-		return done, w.finally(ctx, timeout)
+	if failures = append(failures, ch.shortfall...); len(failures) == 0 && ch.finally != nil {
+		return done, ch.finally(ctx, timeout)
 	}
 	return done, errors.Join(failures...)
 }
