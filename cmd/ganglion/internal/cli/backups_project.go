@@ -179,7 +179,7 @@ func (c *cli) chooseBackupToRestore(defaultBackup api.Backup, alternatives api.B
 
 	fmt.Fprintf(c.errs, "Which one (1-%d)? ", len(choices))
 	var n int
-	if _, err := fmt.Fscanln(c.in, &n); err != nil || n < 1 || n > len(choices) {
+	if _, err := fmt.Fscanln(c.stdin(), &n); err != nil || n < 1 || n > len(choices) {
 		return defaultBackup, fmt.Errorf("restore %s: no backup was chosen; nothing was done", name)
 	}
 	return choices[n-1], nil

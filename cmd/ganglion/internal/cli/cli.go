@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,6 +53,9 @@ type cli struct {
 
 	stderrMu    sync.Mutex       // guards progressLines and heldNotices
 	heldNotices *strings.Builder // buffers failover notices during a full-screen view; nil: print them at once
+
+	interrupted   <-chan struct{} // closed at a signal
+	ownsProcesses atomic.Bool     // the command has processes to stop, for which it may take any time after a signal
 
 	vars  map[string]string // the values of --var and --var-file
 	login string            // the value of --login
@@ -106,6 +110,7 @@ func Run(ctx context.Context, version string, args []string) int {
 			return 0
 		}
 	}
+	defer c.exitAfterSignal(ctx)()
 	return c.run(ctx, args)
 }
 
@@ -118,7 +123,7 @@ func RunWithAgent(ctx context.Context, agent *wire.Client, out io.Writer, args [
 // run executes one command line and returns its exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
 	stdout := newCheckedOutput(c.out)
-	c.cmdLine, c.out = args, stdout
+	c.cmdLine, c.out, c.interrupted = args, stdout, ctx.Done()
 	root := rootCommand(c)
 	endFollowersWithTheirReader(root, stdout)
 	root.SetArgs(args)
@@ -215,8 +220,8 @@ func (c *cli) confirm(yes bool, operation, question string) error {
 	}
 
 	fmt.Fprintf(c.errs, "%s [y/N] ", question)
-	line, err := bufio.NewReader(c.in).ReadString('\n')
-	if err != nil && line == "" {
+	line, err := bufio.NewReader(c.stdin()).ReadString('\n')
+	if err != nil && (line == "" || errors.Is(err, errInterrupted)) {
 		return fmt.Errorf("%s: no answer; nothing was done", operation)
 	}
 	switch strings.ToLower(strings.TrimSpace(line)) {

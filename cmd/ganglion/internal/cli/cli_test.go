@@ -62,7 +62,7 @@ func TestInvalidInputExitCodes(t *testing.T) {
 		{"events a..b", 2, "not a subject pattern"},
 		{"events app.web.exploded", 2, "no event has such a subject"},
 		{"events --since yesterday", 2, "invalid argument"},
-		{"events --since -5m", 2, "want how far back"},
+		{"events --since -5m", 2, "want a duration such as 10m"},
 		{"join", 2, "want ganglion join SEED"},
 		{"join 10.0.0.1", 2, "no token"},
 		{"join , --token t", 2, "no seed"},

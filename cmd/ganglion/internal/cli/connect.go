@@ -16,7 +16,7 @@ func (c *cli) mesh() *client.Client {
 	if c.client == nil {
 		c.client = client.New(hidden.With(client.Config{
 			Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env,
-			Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice,
+			Stdin: c.stdin(), Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice,
 		}, c.agent))
 	}
 	return c.client

@@ -41,7 +41,7 @@ func printAsHCL(c *cli, cmd *cobra.Command, write func(l load.Loader, out io.Wri
 		if err != nil {
 			return err
 		}
-		l := load.Loader{Stdin: c.in, LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }, Project: load.ProjectOptions(source.Project)}
+		l := load.Loader{Stdin: c.stdin(), LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }, Project: load.ProjectOptions(source.Project)}
 		return write(l, c.out, cmp.Or(path, "."), secrets)
 	}
 }

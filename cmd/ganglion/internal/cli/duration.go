@@ -20,7 +20,7 @@ func durationFlag(cmd *cobra.Command, into *time.Duration, name string, defaultV
 
 // Set implements pflag.Value.
 func (d *longDuration) Set(s string) error {
-	if err := (*intent.Duration)(d).UnmarshalText([]byte(s)); err != nil {
+	if err := (*intent.Duration)(d).UnmarshalText([]byte(s)); err != nil || *d < 0 {
 		return errors.New("want a duration such as 10m, 2h or 1d")
 	}
 	return nil

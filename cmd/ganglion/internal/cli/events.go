@@ -67,9 +67,6 @@ func eventQuery(follow bool, since time.Duration, args []string) (client.EventOp
 		}
 		query.Filter = args[0]
 	}
-	if since < 0 {
-		return query, usagef("events: --since %s: want how far back, such as 10m", since)
-	}
 	return query, nil
 }
 

@@ -82,7 +82,7 @@ func hclFiles(path string) ([]string, error) {
 func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 	var src []byte
 	if name == "-" {
-		src, err = io.ReadAll(c.in)
+		src, err = io.ReadAll(c.stdin())
 	} else {
 		src, err = os.ReadFile(name)
 	}

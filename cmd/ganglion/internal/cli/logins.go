@@ -155,12 +155,6 @@ func addLoginFlag(c *cli, root *cobra.Command) {
 	root.PersistentFlags().StringVar(&c.login, "login", "", "the login to use, or local for the agent of this machine (ganglion logins)")
 	_ = root.RegisterFlagCompletionFunc("login", c.completeLogins) // registration fails only if the flag does not exist
 	root.PersistentFlags().StringVar(&c.sshDest, "ssh", "", "use the agent of this [USER@]HOST as root, through ssh and sudo")
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd.Flags().Changed("login") && c.login == "" { // an empty value may come from an unset shell variable
-			return usagef("--login: the name is empty; ganglion logins lists the names")
-		}
-		return c.useSSHFlag(cmd)
-	}
 }
 
 // preferLocalAgent makes a command that changes this machine (init, join, leave) call the local agent instead of the

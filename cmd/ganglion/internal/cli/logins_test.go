@@ -32,7 +32,7 @@ func TestLoginsAreListedChosenAndForgotten(t *testing.T) {
 		{"logins use shoe", 2, "there are shop"},
 		{"logins use shop", 0, "because GANGLION_ADDR is set"},
 		{"status --login shoe", 2, "no such login"},
-		{"status --login=", 2, "the name is empty"},
+		{"status --login=", 2, "--login is empty"},
 		{"status --login shop", 2, "no certificate"},
 		{"login h1 --as shoe", 2, "no token"},
 		{"login h/1 --as shop", 2, "want HOST or HOST:PORT"},

@@ -84,8 +84,6 @@ func (l *logsCmd) checkFlags(oneRun bool) error {
 	switch {
 	case l.tail < 0:
 		return usagef("logs: --tail %d: want a number of lines", l.tail)
-	case l.since < 0:
-		return usagef("logs: --since %s: want how far back, such as 10m", l.since)
 	case oneRun && (l.runNumber < 1 || l.runNumber > maxRunNumber):
 		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", l.runNumber)
 	case l.runs && (oneRun || l.follow || l.since > 0 || l.version != ""):

@@ -186,7 +186,11 @@ func (c *cli) flagError(cmd *cobra.Command, err error) error {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
 	}
-	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && strings.Contains(bad.GetFlag().Value.Type(), "int") {
+	bad, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if ok && errors.Is(err, errRepeatedFlag) { // the values are not quoted, because one may be a token
+		return usagef("%s: --%s is given twice, and takes one value; leave one out", cmd.CommandPath(), bad.GetFlag().Name)
+	}
+	if ok && strings.Contains(bad.GetFlag().Value.Type(), "int") {
 		return usagef("%s: --%s %.40q: want a number: %s", cmd.CommandPath(), bad.GetFlag().Name, bad.GetValue(), bad.GetFlag().Usage)
 	}
 	return usagef("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())

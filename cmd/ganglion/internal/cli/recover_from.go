@@ -115,7 +115,7 @@ func (r *rebuildMeshCmd) planRebuild(ctx context.Context, c *cli) (plan *client.
 	}
 	if c.interactive {
 		fmt.Fprintf(c.errs, "Which mesh (%s)? ", textfile.Escaped(strings.Join(choice.Meshes, ", ")))
-		if _, err := fmt.Fscanln(c.in, &r.Mesh); err == nil {
+		if _, err := fmt.Fscanln(c.stdin(), &r.Mesh); err == nil {
 			return c.mesh().PlanRebuild(ctx, r.RebuildRequest)
 		}
 	}

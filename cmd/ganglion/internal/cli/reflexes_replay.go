@@ -161,7 +161,7 @@ func (r *reflexTestCmd) readTestTimeline(ctx context.Context) ([]reflexes.Replay
 
 	text := strings.Join(r.facts, "\n")
 	if r.story != "" {
-		in := r.cli.in
+		in := r.cli.stdin()
 		if r.story != "-" {
 			file, err := os.Open(r.story)
 			if err != nil {

@@ -23,7 +23,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		SilenceUsage:  true,
 		Args:          cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if showVersion {
+			if showVersion && len(args) == 0 {
 				fmt.Fprintln(c.out, c.versionText())
 				return nil
 			}
@@ -63,6 +63,14 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	addLoginFlag(c, root)
 	addForeignCommands(root)
 	addCompletions(c, root)
+	refuseRepeatedValues(root)
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		c.ownsProcesses.Store(slices.Contains([]string{"agent", "demo", "dev"}, cmd.Name()))
+		if err := c.checkInput(cmd, args); err != nil {
+			return err
+		}
+		return c.useSSHFlag(cmd)
+	}
 	return root
 }
 

@@ -15,14 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// errInterrupted ends a command that received a signal.
-var errInterrupted = errors.New("interrupted")
-
 // readSecret asks for the value of a secret on a terminal, and otherwise reads standard input.
 func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		value, err = promptWithoutEcho(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return promptForSecretTwice(t, name) })
-	} else if value, err = io.ReadAll(io.LimitReader(c.in, state.MaxSecretBytes+1)); !raw && len(value) <= state.MaxSecretBytes {
+	} else if value, err = io.ReadAll(io.LimitReader(c.stdin(), state.MaxSecretBytes+1)); !raw && len(value) <= state.MaxSecretBytes {
 		value = normalizeSecret(value)
 	}
 	switch {

@@ -199,7 +199,7 @@ func addMeshKeys(ctx context.Context, c *cli, b *state.Backup) error {
 
 // readSnapshot reads a file that snapshot save wrote, and also returns its bytes. The path "-" is standard input.
 func readSnapshot(c *cli, path string) (state.Backup, []byte, error) {
-	in := c.in
+	in := c.stdin()
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {

@@ -86,12 +86,6 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 // checkTokenFlags refuses flags that do not fit the token's role. It also refuses empty values, because an unset variable
 // in a script must not give a token more rights.
 func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
-	for _, name := range []string{"ttl", "host", "name", "set"} {
-		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-			return usagef("create token: --%s is empty; give a value, or leave the flag out", name)
-		}
-	}
-
 	switch operator := req.Role == trust.RoleOperator; {
 	case cmd.Flags().Changed("uses") && req.Uses < 1:
 		return usagef("create token: --uses %d: want 1 to %d", req.Uses, state.MaxTokenUses)
