@@ -36,4 +36,8 @@ func (a App) RolloutComparesVersions() bool {
 	return a.Spec.Update.MaxErrorRate == 0 && a.mayFailByRequests() && a.NewVersionNotYetStable() && a.Rollout.Outcome == "" && !a.Stopped && !a.BlueGreen()
 }
 
+// TakesTrafficComparisons reports whether hosts may send a TrafficComparison. A voter of release 0.6 can become the leader at any
+// time, and would refuse the whole report.
+func (s *State) TakesTrafficComparisons() bool { return s.FeatureLevel() >= WriterLevel }
+
 func (a App) mayFailByRequests() bool { return len(a.Spec.Routes) > 0 && !a.Rollout.Back && !a.IsJob() }

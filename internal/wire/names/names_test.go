@@ -25,10 +25,12 @@ type mesh struct {
 	state *state.State
 }
 
-func newMesh(t testing.TB) *mesh {
+func newMesh(t testing.TB) *mesh { return newMeshAt(t, state.Level) }
+
+func newMeshAt(t testing.TB, level uint) *mesh {
 	m := &mesh{t, state.New()}
 	m.apply(state.Command{Found: &state.InitializeMesh{MeshID: "id", Name: "main"}})
-	m.apply(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
+	m.apply(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: level}})
 	for _, h := range []string{"h1", "h2", "h3"} {
 		m.apply(state.Command{EnrolHost: &state.EnrolHost{Name: h, ID: h}})
 	}

@@ -179,7 +179,7 @@ func Build(state *state.State, reports map[string]Reported, previous Table) Tabl
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
-		if compares := a.RolloutComparesVersions(); compares || a.RolloutWatchesErrorRate() {
+		if compares := state.TakesTrafficComparisons() && a.RolloutComparesVersions(); compares || a.RolloutWatchesErrorRate() {
 			entry.Trial = MonitoredRollout{Version: a.Version, Started: a.Rollout.Started, Compares: compares}
 		}
 		for _, p := range state.PlacementsOf(name) {

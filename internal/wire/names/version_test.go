@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -49,6 +50,20 @@ func TestBackendIsListedWithTheAppVersionThatItActuallyRuns(t *testing.T) {
 		}
 		if fmt.Sprint(got) != c.want {
 			t.Errorf("%s: got %v, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestHostsCompareVersionsOnlyIfEveryVoterTakesTheReport(t *testing.T) {
+	for level, want := range map[uint]bool{state.BatchLevel: false, state.Level: true} {
+		m := newMeshAt(t, level)
+		m.declare("web", routed, "h1", "h2")
+		first, _ := m.state.App("web")
+		first.Rollout.Outcome = topology.OutcomeDone
+		m.apply(state.Command{SetRollout: &state.SetRollout{App: "web", Rollout: first.Rollout}})
+		m.declare("web", func(a *intent.App) { routed(a); a.Count, a.Run.Command = new(2), []string{"v2"} })
+		if got := Build(m.state, nil, Table{}).Apps["web"].Trial.Compares; got != want {
+			t.Errorf("at level %d, hosts compare versions: %t", level, got)
 		}
 	}
 }
