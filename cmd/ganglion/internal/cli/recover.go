@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -106,8 +107,16 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		verb = "has its data"
 	}
 
-	if w.format.isJSON() {
-		return c.printJSON(r)
+	var unfinished error
+	if !w.detach && r.Waits != "" {
+		unfinished = fmt.Errorf("start %s from %s: the request is recorded, but its %s stays down: %s",
+			r.Copy, from, describeGroup(r.Group), textfile.OneLine(r.Waits))
+	}
+	switch {
+	case w.format.isJSON():
+		return cmp.Or(c.printJSON(r), unfinished)
+	case unfinished != nil:
+		return unfinished
 	}
 	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
 	if r.Waits != "" {
