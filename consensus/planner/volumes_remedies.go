@@ -130,7 +130,7 @@ func (v *meshView) possibleRemedies(a *appPlan, home state.Home, saved savedData
 	switch {
 	case dataHost == nil && home.Host != "":
 		list = append(list, topology.Remedy{Action: topology.RemedyAwaitFiles, Copy: key})
-	case dataHost != nil && dataHost.obs.Alive && home.Checkpoint.Missing != "":
+	case dataHost != nil && dataHost.obs.Alive && home.Checkpoint.Missing != "" && a.copyByNumber(home.N) != nil: // cp and restart need the copy
 		list = append(list, topology.Remedy{Action: topology.RemedyFiles, Copy: key, Volume: path.Base(home.Checkpoint.Missing.First())})
 	}
 	if !saved.exists() && (dataHost == nil || dataHost.obs.Alive || asked.leavesAHome) {
