@@ -42,39 +42,13 @@ func (h *history) firstTrouble(kind troubles.Kind) (first troubles.Trouble) {
 // followAdvice runs the command of the first trouble. It must succeed, and take no older data than it has said.
 func (h *history) followAdvice(kind troubles.Kind) {
 	trouble := h.firstTrouble(kind)
-	h.say("advice: %s %s", trouble.Advice, trouble.Command)
-	var got api.RecoverResponse
-	var err error
-	switch w := strings.Fields(trouble.Command)[1:]; {
-	case w[0] == "thaw":
-		err = h.thaw()
-	case w[0] == "dismiss":
-		err = h.dismiss(w[1])
-	case w[0] == "undrain":
-		err = h.undrain(w[1])
-	case w[0] == "drain" && slices.Contains(w, "--move-data"):
-		if trouble.Harm != topology.HarmOutage {
-			h.t.Errorf("%s stops copies, and has announced the harm %q", trouble.Command, trouble.Harm)
-		}
-		err = h.drain(w[1], api.DrainRequest{MoveData: true}, time.Minute)
-	case w[0] == "rollback" && len(w) == 2:
-		err = h.command(trouble.Command, func(ctx context.Context, c *client.Client) error {
-			change, err := c.Rollback(ctx, w[1], api.RollbackRequest{})
-			return waited(ctx, change, err)
-		})
-	case w[0] == "start" || w[0] == "restart":
-		err = h.control(client.Verb(w[0]), w[1])
-	case w[0] == "remove":
-		err = h.remove(w[1], slices.Contains(w, "--force"), time.Minute)
-	case w[0] == "move" && slices.Contains(w, "--from-mirror"):
-		got, err = h.recover(w[1], api.RecoverRequest{Host: w[2]})
-	case w[0] == "backup" && w[1] == "restore":
-		got, err = h.recover(w[2], api.RecoverRequest{Backup: &api.BackupChoice{}})
-	case w[0] == "volume" && w[1] == "restore":
-		got, err = h.recover(w[2], api.RecoverRequest{Kept: w[3]})
-	default:
-		err = errors.New("no history can run that")
+	h.say("advice: %s", trouble.Advice)
+	if strings.Contains(trouble.Command, "--move-data") && trouble.Harm != topology.HarmOutage {
+		h.t.Errorf("%s stops copies, and has announced the harm %q", trouble.Command, trouble.Harm)
 	}
+	h.manner.waits = true
+	got, err := h.follow(trouble.Command)
+	h.manner.waits = false
 	if err != nil {
 		h.t.Fatalf("%s: %v", trouble.Command, err)
 	}
@@ -88,7 +62,7 @@ func (h *history) followAdvice(kind troubles.Kind) {
 func (h *history) applyChanged(change func(*intent.Intents)) {
 	d := h.declaration(h.shapes[0])
 	change(&d.Intents)
-	must(h.t, h.command("apply a variant", func(ctx context.Context, c *client.Client) error { return errOf(c.Apply(ctx, d)) }))
+	must(h.t, h.do(h.applyRequest(d)).err)
 }
 
 var lentVolume = shape{kind: group, mirrors: 1, image: true, project: true, onlyBorrows: true, handedOn: true}
@@ -147,7 +121,7 @@ var adviceCases = map[string]struct {
 		h.wait(time.Minute)
 	}},
 	"freeze": {shape{kind: plain}, troubles.Frozen, func(h *history, _, _ string) {
-		must(h.t, h.command("freeze", func(ctx context.Context, c *client.Client) error { return errOf(c.Freeze(ctx, api.FreezeRequest{})) }))
+		must(h.t, h.freeze())
 	}},
 }
 
@@ -248,8 +222,7 @@ func TestEverySuggestedCommandIsTestedOrExempt(t *testing.T) {
 	troublestest.Each(t, time.Now(), func(t *testing.T, _ troubles.Input, example troubles.Trouble) {
 		row := troubles.Table[slices.IndexFunc(troubles.Table, func(row troubles.TroubleDefinition) bool { return row.Kind == example.Kind })]
 		for _, advised := range []string{row.Command, strings.TrimPrefix(example.Command, "ganglion ")} {
-			reads := slices.ContainsFunc(readingCommands, func(command string) bool { return strings.HasPrefix(advised+" ", command+" ") })
-			if advised != "" && !reads && !slices.Contains(covered, row.Kind) {
+			if advised != "" && !onlyReads(advised) && !slices.Contains(covered, row.Kind) {
 				t.Errorf("no test follows the advice of %s (%s); add it to adviceCases, or to excusedAdvice with a reason", row.Kind, advised)
 			}
 		}

@@ -66,6 +66,8 @@ type shape struct {
 	spool   bool
 	image   bool
 
+	staticPort bool // another app takes it on some hosts
+
 	project     bool // its apps are services of the project
 	onlyBorrows bool // the second app of the group has no volume of its own
 	handedOn    bool // the first app of the group was pruned, and stays without copies for its volume
@@ -226,6 +228,9 @@ func (h *history) declaration(s shape) client.Declaration {
 		}
 	}
 
+	if s.staticPort {
+		addStaticPort(&in.Apps[0])
+	}
 	if s.repaired {
 		in.Reflexes = []intent.Reflex{repairRule(s.names()[0])}
 	}

@@ -114,15 +114,18 @@ func (h *history) snapshots() []restic.Snapshot {
 const otherMesh = "ffff"
 
 // checkTarget runs backup check, and judges what it has removed.
-func (h *history) checkTarget() (chore client.TargetCheck, err error) {
+func (h *history) checkTarget() (err error) {
 	before := h.snapshots()
 	for _, s := range before {
 		h.lastWritesIn(s)
 	}
-	err = h.command("backup check", func(ctx context.Context, c *client.Client) (err error) {
-		chore, err = c.CheckBackupTarget(ctx, target, api.CheckRequest{})
-		return err
-	})
+	err = h.do(request{
+		line: "backup check " + target, route: "POST /v1/backup-targets/" + target + "/check", poll: pollCheck,
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
+			chore, err := c.CheckBackupTarget(ctx, target, api.CheckRequest{})
+			return nil, cmp.Or(err, errorOf(chore.Why))
+		},
+	}).err
 
 	after, kept := h.snapshots(), []int{}
 	for _, s := range h.provedBackups(before) {
@@ -148,7 +151,19 @@ func (h *history) checkTarget() (chore client.TargetCheck, err error) {
 			}
 		}
 	}
-	return chore, err
+	return err
+}
+
+// pollCheck asks over HTTP whether the check of a target has ended.
+func pollCheck(answer []byte, call httpFunc) (done bool, _ error) {
+	var mesh api.Mesh
+	before, err := decoded[api.BackupChore](answer), call("GET /v1/mesh", nil, &mesh)
+	for _, now := range mesh.BackupChores {
+		if now.Kind == before.Kind && !now.Running && (now.Successes != before.Successes || now.Failures != before.Failures) {
+			return true, errorOf(now.Why)
+		}
+	}
+	return false, err
 }
 
 // lastWritesIn returns the last write of each ledger in a backup.
@@ -248,8 +263,9 @@ func (h *history) restoreRenamedVolume(on subject) (began bool) {
 
 	h.say("fault: a volume of %s was renamed after backup %s", on.copy, id)
 	h.wait(3 * slack) // the judge must be able to tell an empty volume from one of the backup's time
-	_, err := h.recover(on.copy, api.RecoverRequest{Backup: &api.BackupChoice{ID: id}})
-	if taken, redated := h.redated[b.ShortID]; redated && err == nil { // the mesh can only announce the false date
+	resp, _ := h.recover(on.copy, api.RecoverRequest{Backup: &api.BackupChoice{ID: id}})
+	began = resp.Copy != ""
+	if taken, redated := h.redated[b.ShortID]; redated && began { // the mesh can only announce the false date
 		h.permits[len(h.permits)-1].taken = taken
 	}
 	h.wait(20 * time.Second)
@@ -259,7 +275,7 @@ func (h *history) restoreRenamedVolume(on subject) (began bool) {
 	for _, path := range paths {
 		must(h.t, os.Remove(path))
 	}
-	return err == nil
+	return began
 }
 
 func (h *history) backUpAsAnotherMesh(on subject) {
@@ -306,8 +322,7 @@ func (h *history) takeSnapshotsAway() (aside string) {
 func (h *history) checkWithoutSnapshots(aside string) {
 	// Without a leader's memory of the report, or with a new backup, the check has nothing to miss.
 	sound := !slices.ContainsFunc(hosts, func(host string) bool { return h.troubled(host, time.Now(), time.Now()) })
-	chore, err := h.checkTarget()
-	passed := err == nil && chore.Why == ""
+	passed := h.checkTarget() == nil
 	if passed && len(h.snapshots()) > 0 {
 		return
 	}

@@ -20,6 +20,14 @@
 //   - the mesh came to rest by itself, or by the first remedy that it printed;
 //   - mirrors and backups work again, and nothing is left over.
 //
+// Each step asks through the command, the Go client or plain HTTP. These checks concern the operations themselves:
+//
+//   - a request that one of the three refuses gets the same refusal from the other two;
+//   - after a success that the user has waited for, processes and files are as the command says: a stopped copy writes no
+//     more, an applied release writes, a moved copy writes on its new host, and a backup has the last write;
+//   - no command that a trouble, why, the status or a refusal advises is refused, also if another app has taken a static
+//     port on the host of a mirror.
+//
 // A ledger is in a volume of its app, a borrowed volume, a directory of the host, $STATE_DIR, or among the files
 // of an image. The last two may begin empty after the loss of their host, and the last also after an update, a
 // move or a crash loop.

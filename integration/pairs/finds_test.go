@@ -1,7 +1,6 @@
 package pairs
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -181,12 +180,9 @@ func TestMirrorsMoveOffFullDisks(t *testing.T) {
 func TestCpToAHostThatHasJustDiedEnds(t *testing.T) {
 	scripted(t, shape{kind: plain}, func(h *history, copy string) {
 		home, _, other := h.roles(copy)
-		cp := func(ctx context.Context, c *client.Client) error {
-			return c.CopyTo(ctx, "doc.go", copy, "data", client.CopyOptions{})
-		}
-		must(h.t, h.commandAt(other, time.Minute, "cp", cp))
+		must(h.t, h.copyFile(other, copy, time.Minute))
 		h.powerOff(home)
-		if err := h.commandAt(other, patience, "cp", cp); err == nil || !strings.Contains(err.Error(), "on host "+home) {
+		if err := h.copyFile(other, copy, patience); err == nil || !strings.Contains(err.Error(), "on host "+home) {
 			h.t.Errorf("want an error that names %s: %v", home, err)
 		}
 	})
@@ -247,7 +243,7 @@ func TestRenamedVolumeCanStartRestoringFromAnotherMeshsBackup(t *testing.T) {
 	s := shape{kind: plain, mirrors: 1, backup: true, files: true, keepOne: true}
 	scripted(t, s, func(h *history, copy string) {
 		on := subject{shape: s, copy: copy}
-		must(h.t, errors.Join(h.backUp("plain", time.Minute), errOf(h.checkTarget())))
+		must(h.t, errors.Join(h.backUp("plain", time.Minute), h.checkTarget()))
 		home, _, _ := h.roles(copy)
 		h.isolate(home)
 		h.wait(2 * lostAfter)
@@ -266,8 +262,8 @@ func TestRepositoryCheckPassesAgainAfterANewBackupReplacesLostOnes(t *testing.T)
 		h.wait(time.Second)
 		must(h.t, h.backUp("plain", time.Minute))
 		h.checkWithoutSnapshots(aside)
-		if chore, err := h.checkTarget(); err != nil || chore.Why != "" {
-			h.t.Errorf("the next check fails: %v %s", err, chore.Why)
+		if err := h.checkTarget(); err != nil {
+			h.t.Errorf("the next check fails: %v", err)
 		}
 	})
 }
@@ -280,8 +276,8 @@ func TestRepositoryWithoutSnapshotsIsNotPruned(t *testing.T) {
 		h.powerOff(home)
 		h.wait(2 * lostAfter)
 		h.checkWithoutSnapshots(h.takeSnapshotsAway())
-		if chore, err := h.checkTarget(); err != nil || chore.Why != "" {
-			h.t.Errorf("the check fails after the snapshots have returned: %v %s", err, chore.Why)
+		if err := h.checkTarget(); err != nil {
+			h.t.Errorf("the check fails after the snapshots have returned: %v", err)
 		}
 	})
 }
@@ -291,5 +287,24 @@ func TestMissingVolumeOfARemovedServiceHasARemedy(t *testing.T) {
 	scripted(t, shape{kind: group, image: true, project: true, onlyBorrows: true, handedOn: true}, func(h *history, copy string) {
 		h.wait(10 * time.Second)
 		h.loseDirectory(h.dataOf(copy).Host, copy)
+	})
+}
+
+// The second copy has a volume of its own, which has neither a mirror nor a backup.
+func TestRestoreThatWaitsForAnotherMemberIsNoSuccess(t *testing.T) {
+	scripted(t, shape{kind: replicas, spool: true}, func(h *history, copy string) {
+		first, _, other := h.roles(copy)
+		h.wait(3 * time.Second)
+		must(h.t, h.move(copy, api.MoveRequest{Host: other}))
+		h.awaitAway(copy, first)
+		h.wait(time.Minute)
+		h.powerOff(other)
+		h.wait(lostAfter)
+
+		h.manner = manner{via: viaCommand, waits: true}
+		r, err := h.recover(copy, api.RecoverRequest{Kept: h.kept(copy)[0].ID})
+		if h.manner.waits = false; r.Waits == "" || err == nil || !strings.Contains(err.Error(), r.Waits) {
+			h.t.Errorf("want an error that says what the group waits for: %+v, %v", r, err)
+		}
 	})
 }

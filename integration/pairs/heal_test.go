@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -51,6 +50,7 @@ func (h *history) heal() {
 		list = h.awaitHosts()
 	}
 	must(h.t, h.thaw())
+	h.removeRival()
 	if h.evicting {
 		must(h.t, h.endEviction())
 	}
@@ -96,9 +96,8 @@ func (h *history) proveNewBackups() {
 			return
 		}
 
-		words := strings.Fields(found[i].Command)
 		proved[found[i].Command] = true
-		h.prove(words[len(words)-1]) // if this fails, the trouble stays
+		h.follow(found[i].Command) // if this fails, the trouble stays
 	}
 }
 
@@ -235,13 +234,12 @@ func (h *history) backUpAfterRemedy(app string) error {
 	if err == nil || !missing.MatchString(err.Error()) || !h.mayLackData() {
 		return err
 	}
-	m := remedy.FindStringSubmatch(err.Error())
-	if m == nil {
+	advised := commandsIn(err.Error())
+	if len(advised) == 0 {
 		return err
 	}
 
-	h.say("remedy: %s", m[0])
-	if err := h.follow(m[1], m[2], m[3], m[4]); err != nil {
+	if _, err := h.follow(advised[0]); err != nil {
 		return err
 	}
 	h.awaitRest()

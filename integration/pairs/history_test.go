@@ -3,10 +3,12 @@ package pairs
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -41,6 +43,8 @@ type world interface {
 	note(line string)
 
 	agent(host string) *wire.Client // nil: none runs
+	// transport returns a new transport to the socket of a host's agent.
+	transport(host string) http.RoundTripper
 	addr(host string) string
 	dataDir(host string) string
 
@@ -68,6 +72,11 @@ type history struct {
 	rng   *rand.Rand
 	begun time.Time
 	story []string
+
+	manner  manner
+	changes []time.Time // when each request began that was not refused
+	refusal error       // the last one
+	ends    []ended
 
 	shapes     []shape
 	versions   map[kind]int
@@ -101,7 +110,7 @@ type history struct {
 // begin applies the apps, and waits until they write and have their mirrors.
 func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *history {
 	h := &history{
-		t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes,
+		t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, manner: manner{via: viaClient},
 		versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{},
 	}
 	h.saved, h.redated = map[string][]int{}, map[string]time.Time{}
@@ -151,7 +160,13 @@ func (h *history) drawSteps(steps int, ops, faults []step) {
 	}
 	h.saveSnapshot()
 
-	for range steps {
+	side := sideStream(h.t, "steps")
+	for i := range steps {
+		h.manner, h.refusal = manner{via: pick(side, vias), waits: side.IntN(2) == 0}, nil
+		if h.shapes[0].staticPort && (i == 0 || side.IntN(4) == 0) {
+			h.takePortAtMirror()
+		}
+
 		s := pick(h.rng, h.shapes)
 		on := subject{shape: s, copy: pick(h.rng, s.ledgers()).owner(), rng: rand.New(rand.NewPCG(h.rng.Uint64(), 0))}
 		on.host = h.hostFor(on)
@@ -167,11 +182,24 @@ func (h *history) drawSteps(steps int, ops, faults []step) {
 			}
 			pick(on.rng, faults).do(h, on)
 		}
+		if side.IntN(2) == 0 && h.refusal != nil {
+			h.followRefusal(h.refusal)
+		}
+
 		h.wait(pick(h.rng, gaps))
 		if h.rng.IntN(4) == 0 {
 			h.saveDisks()
 		}
+		if side.IntN(8) == 0 {
+			h.followWhy(on.app())
+		}
 	}
+	h.manner.waits = false
+}
+
+// sideStream returns random numbers for one purpose. They depend on the seed in the test's name, and change no other draw.
+func sideStream(t *testing.T, purpose string) *rand.Rand {
+	return rand.New(rand.NewChaCha8(sha256.Sum256([]byte(t.Name() + purpose))))
 }
 
 // step is a kind of operation or fault.
@@ -294,25 +322,16 @@ func (h *history) entry() (host string) {
 	return cmp.Or(host, hosts[0])
 }
 
-// command runs a command once, and adds its outcome to the story.
+// command prepares a history through the Go client, and adds the outcome to the story.
 func (h *history) command(line string, f call) error {
-	return h.commandAt(h.entry(), time.Minute, line, f)
-}
-
-func (h *history) commandAt(host string, patience time.Duration, line string, f call) error {
-	h.say("%s$ %s", host, line)
-	err := h.at(host, patience, f)
-	if err != nil {
-		h.say("    %.300v", err)
-	}
-	return err
+	return h.do(request{line: line, noCommand: true, send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return nil, f(ctx, c) }}).err
 }
 
 func errOf[T any](_ T, err error) error { return err }
 
 // refused reports whether a command has certainly changed nothing.
 func refused(err error) bool {
-	return err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeNotFound, api.CodeInvalid}, api.CodeOf(err))
+	return err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeNotFound, api.CodeInvalid, api.CodeDenied}, api.CodeOf(err))
 }
 
 // status reads the status of all apps into seen.
@@ -320,8 +339,8 @@ func (h *history) status() error {
 	return h.at(h.entry(), 2*time.Second, func(ctx context.Context, c *client.Client) error {
 		list, err := c.Apps(ctx)
 		if err == nil {
-			h.seen = list
-			h.checkReadiness(list)
+			h.seen = slices.DeleteFunc(list, func(st topology.AppStatus) bool { return st.App == rival })
+			h.checkReadiness(h.seen)
 		}
 		return err
 	})

@@ -56,6 +56,7 @@ func (h *history) judge() {
 	defer h.book.mu.Unlock()
 	h.judgeSeals()
 	h.judgeWriters()
+	h.judgeEnds()
 	if i := slices.IndexFunc(h.book.runs, func(r *run) bool { return r.generation > maxCommits }); i >= 0 {
 		h.t.Errorf("the mesh has decided in a loop: %s was placed by commit %d", h.book.runs[i].id, h.book.runs[i].generation)
 	}

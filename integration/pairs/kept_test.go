@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -48,13 +49,18 @@ func (h *history) restoreKept(copy, id string) error {
 func (h *history) clearKept(k topology.KeptData) {
 	h.checkKept()
 	defer h.excuseErased()
-	err := h.command("volume clear "+k.ID, func(ctx context.Context, c *client.Client) error { return c.DeleteKept(ctx, k.ID) })
+	paths := h.ledgersOfKept(k)
+	err := h.do(request{
+		line: "volume clear " + k.Copy.String() + " " + k.ID + " --yes", route: "DELETE /v1/kept/" + k.ID,
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return nil, c.DeleteKept(ctx, k.ID) },
+		isSo: func(s success) { h.checkErased(s, paths) },
+	}).err
 	if api.CodeOf(err) != api.CodeUnknown {
 		return
 	}
 
 	// The request may still arrive when a partition ends.
-	for _, path := range h.ledgersOfKept(k) {
+	for _, path := range paths {
 		for _, n := range readLedger(path) {
 			h.erased[n] = true
 		}
@@ -63,8 +69,10 @@ func (h *history) clearKept(k topology.KeptData) {
 
 // ledgersOfKept returns the paths of the ledgers in kept data. It finds that directory by the time of its last write.
 func (h *history) ledgersOfKept(k topology.KeptData) (paths []string) {
+	ofCopy := regexp.MustCompile(strings.ReplaceAll(k.Copy.String(), "/", "[./]"))
 	filepath.Walk(h.world.dataDir(k.Host), func(path string, info fs.FileInfo, err error) error {
-		if dir, _, inVolume := strings.Cut(path, "/volumes/"); err == nil && inVolume && info.ModTime().Equal(k.Written) {
+		dir, _, inVolume := strings.Cut(path, "/volumes/")
+		if err == nil && inVolume && ofCopy.MatchString(dir) && strings.Contains(dir, "/mirrors/") == k.Mirror && info.ModTime().Equal(k.Written) {
 			paths, _ = filepath.Glob(filepath.Join(dir, "volumes", "*", "*"+ledger.Suffix))
 			return fs.SkipAll
 		}

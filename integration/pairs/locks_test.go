@@ -28,7 +28,7 @@ func (h *history) removeLocksOfKilledRestics() {
 	for _, path := range locks {
 		must(h.t, os.RemoveAll(path))
 	}
-	must(h.t, errOf(h.checkTarget()))
+	must(h.t, h.checkTarget())
 }
 
 // killedSoonAfter reports whether a fault could have killed a restic that took its lock at the given time.

@@ -10,7 +10,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
-	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func (h *history) meshPortOf(host string) string { return net.JoinHostPort(h.world.addr(host), "7947") }
@@ -39,16 +38,20 @@ func (h *history) logInPipeline() {
 	h.pipelineTLS = identity.ClientTLS(trust.ALPNH2)
 }
 
-// pipelineAt returns the pipeline's client of a host.
-func (h *history) pipelineAt(host string) *wire.Client {
-	transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+// tapFor returns the transport of one request of a user to a host.
+func (h *history) tapFor(by user, host string) *tap {
+	if by != pipeline {
+		return &tap{base: "http://agent", socket: h.world.transport(host)}
+	}
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		conn, err := h.world.dial(ctx, host, addr)
 		if err != nil {
 			return nil, err
 		}
 		secured := tls.Client(conn, h.pipelineTLS)
 		return secured, secured.HandshakeContext(ctx)
-	}}
+	}
+	transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: dial}
 	h.t.Cleanup(transport.CloseIdleConnections)
-	return wire.New("https://"+h.meshPortOf(host), transport, host)
+	return &tap{base: "https://" + h.meshPortOf(host), socket: transport}
 }

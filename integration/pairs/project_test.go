@@ -3,6 +3,7 @@ package pairs
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,22 +11,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/cmd/ganglion/clitest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
 	project      = "shop"
 	projectToken = "shop-token" // a secret whose value comes with each apply of the project
-
-	exitFailed = 1
+	projectRoute = "POST /v1/sets/" + project + "/"
 )
 
 func TestHistoriesOfRandomProjectOperationsAndFaultsKeepTheData(t *testing.T) {
 	eachSeed(t, 2, "", func(t *testing.T, rng *rand.Rand) {
-		inVirtualTime(t, rng, drawProjectShapes(rng), (*history).drawProject)
+		inVirtualTime(t, rng, withStaticPort(t, drawProjectShapes(rng)), (*history).drawProject)
 	})
 }
 
@@ -91,7 +90,13 @@ func (h *history) release(addsVolume bool) {
 		all = part
 	}
 	all.Prune = true
-	h.command("apply --prune "+project, func(ctx context.Context, c *client.Client) error { return errOf(c.Apply(ctx, all)) })
+	r := h.applyRequest(all)
+	r.isSo = func(s success) {
+		for _, of := range h.shapes {
+			h.checkApplied(s, of)
+		}
+	}
+	h.do(r)
 }
 
 // handOn removes the service that has declared the shared volume, as apply --prune does with a Compose file.
@@ -101,32 +106,98 @@ func (h *history) handOn() {
 }
 
 // rollBackProject expects all or nothing, because no service is pruned that a rollback could miss.
-func (h *history) rollBackProject(by user, agrees bool) {
-	args := []string{"rollback", project, "--detach"}
-	if agrees {
-		args = append(args, "--yes")
-	}
-	h.typeAndJudge(by, args, func() appsLeft { return appsLeft{} })
+func (h *history) rollBackProject(by user, agrees bool) error {
+	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees}}
+	return h.doAndJudge(request{
+		line: "rollback " + project + flagIf(agrees, "--yes"), route: projectRoute + "rollback", body: req, by: by, ending: atCommit,
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
+			return waitOfSet(c.RollbackSet(ctx, project, req))
+		},
+		isSo: func(s success) {
+			for _, app := range decoded[api.SetRollbackResponse](s.answer).Apps {
+				h.checkRuns(s, running{target: app.App})
+			}
+		},
+	}, func() appsLeft { return appsLeft{} }).err
 }
 
-func (h *history) controlProject(by user, verb client.Verb) {
-	h.typeAndJudge(by, []string{string(verb), project, "--detach"}, func() (left appsLeft) {
+// waitOfSet is waitOf for a change of several apps.
+func waitOfSet[R any](change *client.SetChange[R], err error) (waitFunc, error) {
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, timeout time.Duration) (client.Result, error) {
+		return client.Result{}, errOf(change.Wait(ctx, timeout))
+	}, change.Shortfall()
+}
+
+// controlProject has no route, because a client orders the apps.
+func (h *history) controlProject(by user, verb client.Verb) error {
+	return h.doAndJudge(request{
+		line: string(verb) + " " + project, by: by, ending: atCommit,
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
+			return nil, c.ControlSet(ctx, verb, project, func(_ string, change *client.Change[api.ApplyResponse]) error {
+				if !h.manner.waits {
+					return nil
+				}
+				return errOf(change.Wait(ctx, 0))
+			})
+		},
+		isSo: func(s success) {
+			for _, app := range slices.Concat(h.shapes[0].names(), h.shapes[1].names()) {
+				h.controlRequest(verb, app).isSo(s)
+			}
+		},
+	}, func() (left appsLeft) {
 		for _, st := range h.seen {
 			if st.Set == project && (st.State == topology.AppStopped) != (verb == client.Stop) {
 				left.surely = append(left.surely, st.App)
 			}
 		}
 		return left
-	})
+	}).err
 }
 
-func (h *history) moveProject(by user, host string, fromMirror bool) (code int) {
-	args, begun := []string{"move", project + "/", host, "--detach"}, time.Now()
-	if fromMirror {
-		args = append(args, "--from-mirror", "--yes")
+// projectMoveRequest returns the request that moves the project, or starts it from its mirrors.
+func (h *history) projectMoveRequest(by user, host string, fromMirror bool) request {
+	r := request{
+		line: "move " + project + "/ " + host, route: projectRoute + "move", body: api.SetMoveRequest{Host: host}, by: by, ending: atCommit,
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
+			return waitOfSet(c.MoveSet(ctx, project, api.SetMoveRequest{Host: host}))
+		},
+		isSo: func(s success) {
+			for _, moved := range decoded[api.SetMoveResponse](s.answer).Copies { // a recovery has these fields too
+				h.checkArrived(s, moved.Copy, host, true)
+			}
+		},
+	}
+	if !fromMirror {
+		return r
 	}
 
-	code, output := h.typeAndJudge(by, args, func() (left appsLeft) {
+	req := api.SetRecoverRequest{Host: host}
+	r.line, r.route, r.body = r.line+" --from-mirror --yes", projectRoute+"recover", req
+	r.send = func(ctx context.Context, c *client.Client) (waitFunc, error) {
+		return waitOfSet(c.RecoverSet(ctx, project, req))
+	}
+	r.shortfall = func(answer []byte) (err error) {
+		resp := decoded[api.SetRecoverResponse](answer)
+		for _, down := range resp.Down {
+			err = errors.Join(err, errors.New(down.String()))
+		}
+		for _, c := range resp.Copies {
+			if c.Waits != "" {
+				err = errors.Join(err, fmt.Errorf("%s: %s", c.Group, c.Waits))
+			}
+		}
+		return err
+	}
+	return r
+}
+
+func (h *history) moveProject(by user, host string, fromMirror bool) error {
+	begun := time.Now()
+	o := h.doAndJudge(h.projectMoveRequest(by, host, fromMirror), func() (left appsLeft) {
 		for _, s := range h.shapes {
 			data := h.dataOfShape(s)
 			follows := slices.ContainsFunc(data, func(d topology.CopyData) bool { return d.Host == host || d.Moving != nil || d.Stayed != "" })
@@ -142,11 +213,11 @@ func (h *history) moveProject(by user, host string, fromMirror bool) (code int) 
 		return left
 	})
 	for _, s := range h.shapes {
-		if fromMirror && (code != exitFailed || strings.Contains(output, "its data moves to")) {
+		if fromMirror && (o.answer != nil || api.CodeOf(o.err) == api.CodeUnknown) {
 			h.permit(permit{kind: newestMirror, copy: string(s.kind) + "/0", withGroup: true, at: begun}, nil)
 		}
 	}
-	return code
+	return o.err
 }
 
 // dataOfShape returns the data of a shape's apps, as last seen.
@@ -173,25 +244,19 @@ func (l appsLeft) areListedIn(output string) bool {
 	return slices.ContainsFunc(slices.Concat(l.surely, l.perhaps), named) && !slices.ContainsFunc(l.surely, func(app string) bool { return !named(app) })
 }
 
-// typeAndJudge runs a command line, and checks two invariants. After exit 0 no app is left. After exit 1, the command has
-// changed nothing, or its output names each app that is left.
-func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft) (code int, output string) {
-	line := string(by) + "$ " + strings.Join(args, " ")
-	agent := h.agentFor(by)
+// doAndJudge runs a request on the project, and checks two invariants. After a success no app is left. After a failure that is
+// not one of the wait, the request has changed nothing, or its error names each app that is left.
+func (h *history) doAndJudge(r request, findLeft func() appsLeft) outcome {
 	before, err := h.orders()
-	if agent == nil || err != nil {
-		return exitFailed, ""
+	if err != nil {
+		return outcome{err: errNoAgent}
 	}
 
 	seenBefore := h.seen
-	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
-	defer cancel()
-	h.say("%s", line)
-	code, output = clitest.Run(ctx, agent, args...)
-	h.say("    exit %d: %.600s", code, output)
+	o := h.do(r)
 	after, err := h.orders()
-	if err != nil || ctx.Err() != nil {
-		return code, output
+	if err != nil {
+		return o
 	}
 
 	changes := slices.DeleteFunc(after, func(order string) bool { return slices.Contains(before, order) })
@@ -200,12 +265,13 @@ func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft)
 	}
 	left := findLeft()
 	switch {
-	case code == 0 && len(left.surely) > 0:
-		h.t.Errorf("%s has exited with 0, and has left %v", line, left.surely)
-	case code == exitFailed && len(changes) > 0 && !left.areListedIn(output):
-		h.t.Errorf("%s was refused, and has changed %q", line, changes)
+	case o.err == nil && len(left.surely) > 0:
+		h.t.Errorf("%s has succeeded, and has left %v", r.line, left.surely)
+	case o.err == nil || len(changes) == 0 || api.CodeOf(o.err) == api.CodeUnknown:
+	case refused(o.err) || !o.waited && !left.areListedIn(o.err.Error()):
+		h.t.Errorf("%s was refused, and has changed %q", r.line, changes)
 	}
-	return code, output
+	return o
 }
 
 // rolledBackByTheMesh returns the apps whose rollout a copy has failed between two statuses. No command has changed their version.
@@ -252,12 +318,4 @@ func (h *history) orders() (lines []string, err error) {
 		}
 	}
 	return lines, err
-}
-
-// agentFor returns a user's client, or nil.
-func (h *history) agentFor(by user) *wire.Client {
-	if by == pipeline {
-		return h.pipelineAt(h.entry())
-	}
-	return h.world.agent(h.entry())
 }

@@ -6,16 +6,24 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic"
 )
 
-// prove runs backup verify, and reports whether the proof has passed.
-func (h *history) prove(app string) (passed bool) {
-	return h.command("backup verify "+app, func(ctx context.Context, c *client.Client) error {
-		change, err := c.VerifyBackup(ctx, app)
-		return waited(ctx, change, err)
-	}) == nil
+// prove runs backup verify.
+func (h *history) prove(app string) error {
+	return h.do(request{
+		line: "backup verify " + app, route: appRoute(app, "verify"), body: struct{}{},
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return waitOf(c.VerifyBackup(ctx, app)) },
+		poll: func(answer []byte, call httpFunc) (bool, error) {
+			revisions := decoded[api.VerifyResponse](answer).Revisions
+			return pollBackups(call, app, func(copy string, b topology.BackupStatus) (bool, string) {
+				return b.Proof.Number < revisions[copy], b.Proof.Why
+			})
+		},
+	}).err
 }
 
 // proveAndSupersede proves a backup, makes a later one, and lets keep remove what it may.

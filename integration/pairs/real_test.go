@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,7 +43,7 @@ func TestRealAgentsKeepDataInvariantsUnderRandomOperations(t *testing.T) {
 			shapes, steps = drawProjectShapes, (*history).drawProject
 		}
 		w := newRealWorld(t, rig.Binary(t))
-		h := begin(t, w, w.book, rng, shapes(rng))
+		h := begin(t, w, w.book, rng, withStaticPort(t, shapes(rng)))
 		steps(h)
 		h.finish()
 	})
@@ -200,6 +201,12 @@ func (w *realWorld) agent(host string) *wire.Client {
 		return h.client
 	}
 	return nil
+}
+
+func (w *realWorld) transport(host string) http.RoundTripper {
+	return &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", w.hosts[host].Socket())
+	}}
 }
 
 // still stops only the agent: ledgers append, and move no directory.

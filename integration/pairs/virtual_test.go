@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -37,7 +38,9 @@ func TestMain(m *testing.M) {
 }
 
 func TestHistoriesOfRandomOperationsAndFaultsLoseNoDataUnannounced(t *testing.T) {
-	eachSeed(t, 6, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawShapes(rng), (*history).draw) })
+	eachSeed(t, 6, "", func(t *testing.T, rng *rand.Rand) {
+		inVirtualTime(t, rng, withStaticPort(t, drawShapes(rng)), (*history).draw)
+	})
 }
 
 func TestHistoriesOfRandomOperationsSurviveDamagedMirrorsAndBackups(t *testing.T) {
@@ -167,6 +170,8 @@ func (w *virtualWorld) agent(host string) *wire.Client {
 	}
 	return nil
 }
+
+func (w *virtualWorld) transport(host string) http.RoundTripper { return w.mesh.Host(host).Socket() }
 
 func (w *virtualWorld) start(host string) {
 	h := w.mesh.Host(host)

@@ -168,7 +168,10 @@ func (h *history) evict(app, host string) {
 }
 
 func (h *history) endEviction() error {
-	err := h.command("delete reflex/flee", func(ctx context.Context, c *client.Client) error { return c.DeleteReflex(ctx, "flee") })
+	err := h.do(request{
+		line: "delete reflex/flee --yes", route: "DELETE /v1/reflexes/flee",
+		send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return nil, c.DeleteReflex(ctx, "flee") },
+	}).err
 	if api.CodeOf(err) == api.CodeNotFound {
 		return nil
 	}

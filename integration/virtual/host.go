@@ -358,10 +358,10 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // client returns a client that connects to the agent as local root.
-func (h *Host) client() *wire.Client { return wire.New("http://agent", h.socket(), "unix:"+h.Name) }
+func (h *Host) client() *wire.Client { return wire.New("http://agent", h.Socket(), "unix:"+h.Name) }
 
-// socket returns a transport to the local socket of the host's agent.
-func (h *Host) socket() http.RoundTripper {
+// Socket returns a transport to the local socket of the host's agent.
+func (h *Host) Socket() http.RoundTripper {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		c, err := h.mesh.Net.connect(ctx, h.Name, "local/"+h.Name, &net.UnixAddr{Net: "unix"})
 		if err != nil {

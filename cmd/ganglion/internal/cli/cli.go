@@ -114,9 +114,9 @@ func Run(ctx context.Context, version string, args []string) int {
 	return c.run(ctx, args)
 }
 
-// RunWithAgent is like Run, for a script without input or environment that talks to the given agent. Both streams go to out.
-func RunWithAgent(ctx context.Context, agent *wire.Client, out io.Writer, args []string) int {
-	c := &cli{in: strings.NewReader(""), out: out, errs: out, env: func(string) (string, bool) { return "", false }, agent: agent}
+// RunWithAgent is like Run, for a script without an environment that talks to the given agent. Both streams go to out.
+func RunWithAgent(ctx context.Context, agent *wire.Client, in io.Reader, out io.Writer, args []string) int {
+	c := &cli{in: in, out: out, errs: out, env: func(string) (string, bool) { return "", false }, agent: agent}
 	return c.run(ctx, args)
 }
 
