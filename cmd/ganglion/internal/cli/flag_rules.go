@@ -73,6 +73,9 @@ func flagRules() []flagRule {
 	}
 }
 
+// layeredCommand is the command whose flags override its file, its environment and each other, also with an empty value.
+const layeredCommand = "agent"
+
 // isGiven reports whether the command line has a flag, other than as --flag=false.
 func isGiven(cmd *cobra.Command, name string) bool {
 	f := cmd.Flags().Lookup(name)
@@ -107,7 +110,7 @@ func (c *cli) checkInput(cmd *cobra.Command, args []string) error {
 // it for "all" or for their default.
 func checkEmptyInput(cmd *cobra.Command, command string, args []string) (err error) {
 	switch command {
-	case cobra.ShellCompRequestCmd, cobra.ShellCompNoDescRequestCmd:
+	case cobra.ShellCompRequestCmd, cobra.ShellCompNoDescRequestCmd, layeredCommand:
 		return nil
 	case "exec", "run":
 		args = args[:1] // the others are those of the user's command
@@ -149,6 +152,9 @@ var errRepeatedFlag = errors.New("the flag takes one value")
 // refuseRepeatedValues keeps "--host h1 --host h2" from dropping h1. As in other programs, the last switch, duration or format
 // wins, so that a user can override an alias.
 func refuseRepeatedValues(cmd *cobra.Command) {
+	if cmd.Name() == layeredCommand {
+		return
+	}
 	for _, flags := range []*pflag.FlagSet{cmd.Flags(), cmd.PersistentFlags()} {
 		flags.VisitAll(func(f *pflag.Flag) {
 			if f.Value.Type() == "string" {

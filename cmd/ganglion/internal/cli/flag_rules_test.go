@@ -14,7 +14,7 @@ func eachCommandLine(cmd *cobra.Command, visit func(cmd *cobra.Command, line []s
 	for _, sub := range cmd.Commands() {
 		eachCommandLine(sub, visit)
 	}
-	if !cmd.HasParent() || cmd.DisableFlagParsing || cmd.HasSubCommands() {
+	if !cmd.HasParent() || cmd.DisableFlagParsing || cmd.HasSubCommands() || cmd.Name() == layeredCommand {
 		return
 	}
 	var args []string
