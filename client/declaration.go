@@ -28,15 +28,12 @@ type Declaration struct {
 	// PartVolumes permits a change that detaches an app from its existing data, such as removing a volume. Preview.Parted
 	// lists the affected volumes.
 	PartVolumes bool
-	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
-	// its image, and KeptImages of the response lists it.
-	RequireRegistry bool
 	// Pull overrides Run.Pull. It holds either one pull policy for all apps, or the names of the services or apps whose
 	// images are pulled. In the second case the other apps keep their current images.
 	Pull []string
 	// ConfirmUpgrade guards stateful apps against accidental upgrades. It is called if such an app has no pull policy and
-	// its image tag now points to a different image. Returning false keeps the current image. If it is nil, the app is
-	// upgraded with a warning.
+	// its image tag now points to a different image. If it is nil or returns false, the app keeps its image, and
+	// KeptImages of the response lists that.
 	ConfirmUpgrade func(MovedTag) bool
 	// Secrets maps secret names to values, which must not be empty. Apply stores them in the same group as the apps. Secrets
 	// that none of these apps uses are not sent.

@@ -85,7 +85,7 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 		return nil, err
 	}
 
-	images := &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry, confirm: d.ConfirmUpgrade}
+	images := &imageSet{client: c, path: d.Path, confirm: d.ConfirmUpgrade}
 	if d.Project != nil {
 		images.project = append(images.project, d.Project.Dropped...)
 		for _, app := range d.Intents.Apps {
@@ -150,7 +150,7 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err == nil {
 		err = dep.copyData(ctx, data)
 	}
-	resp.KeptImages, resp.Changes = dep.images.imagesWithFailedPull(), append(resp.Changes, dep.committedChanges...)
+	resp.KeptImages, resp.Changes = dep.images.kept, append(resp.Changes, dep.committedChanges...)
 	return newChange(dep.client, resp, err, applyWaitCondition(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
 

@@ -76,27 +76,34 @@ func (s *imageSet) pinnedDigest(app intent.App) (string, error) {
 	return digest, nil
 }
 
-// confirmMovedTags asks the user before a changed image tag upgrades stateful apps. It asks once per tag. Declining also
-// holds back stateless apps with that tag, so that all stay on one release. Apps with an explicit pull policy are not
-// affected.
+// confirmMovedTags keeps the images of stateful apps whose tag has moved, unless the user agrees to the upgrade. It asks once
+// per tag. The stateless apps with that tag keep their images too, so that all stay on one release. Apps with an explicit pull
+// policy are not affected.
 func (s *imageSet) confirmMovedTags(ctx context.Context, apps []intent.App) error {
 	moved, err := s.movedTags(ctx, apps)
 	for _, m := range moved {
-		if s.confirm == nil {
-			s.client.notifyf(NoticeWarning, "%v; to keep the present image, add --pull missing", m)
+		if s.confirm != nil && s.confirm(m) {
 			continue
 		}
-		if s.confirm(m) {
-			continue
-		}
+		var held []string
 		for i, a := range apps {
-			if a.Run.Image == m.Name && a.Run.Pull == "" {
-				apps[i].Run.Pull = intent.PullMissing
+			if a.Run.Image == m.Name && a.Run.Pull == "" && s.mayPull(a) {
+				s.keepCurrentImage(&apps[i], m.String())
+				held = append(held, cmp.Or(a.Service, a.Name))
 			}
 		}
+		s.client.notifyf(NoticeWarning, "%v; the present image stays. To upgrade, add --pull %s", m, strings.Join(held, ","))
 		s.dropImage(m.Name, m.Digest)
 	}
 	return err
+}
+
+// keepCurrentImage makes an app use the image that the mesh has for its tag.
+func (s *imageSet) keepCurrentImage(app *intent.App, why string) {
+	app.Run.Pull = intent.PullMissing
+	if kept := (api.KeptImage{Name: app.Run.Image, Digest: s.currentImage(*app).Digest, Why: why}); !slices.Contains(s.kept, kept) {
+		s.kept = append(s.kept, kept)
+	}
 }
 
 // dropImage drops a resolved image, so that it is not pushed.
@@ -129,7 +136,7 @@ func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) 
 		if s.wasRolledBackInProject(ctx, app, im.digest) {
 			s.client.notifyf(NoticeWarning, "%s keeps its image, because %s is still %s, which was rolled back; to try that again, add --pull %s",
 				app.Name, textfile.QuoteArgForMessage(im.name), artifact.Digest(im.digest).Short(), cmp.Or(app.Service, app.Name))
-			apps[i].Run.Pull = intent.PullMissing
+			s.keepCurrentImage(&apps[i], "the tag names an image that was rolled back")
 			s.dropImage(im.name, im.digest)
 		}
 	}

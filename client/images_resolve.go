@@ -13,7 +13,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image/source"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
@@ -33,7 +32,6 @@ type resolvedImage struct {
 	image           image.Image
 	content         []byte
 	source          *source.Source // where to read the layers; nil if the mesh has the whole image
-	registryErr     error          // non-nil if the pull failed, so that the deployed image is reused
 	previousDigests []string       // digests of the deployed images that this one replaces
 	apps            []intent.App
 }
@@ -64,8 +62,8 @@ type imageSet struct {
 	imported map[string]engineImage // images imported from Docker or podman, by app name
 	project  []string               // all apps of the Compose project, including deployed ones no longer declared
 
-	requireRegistry bool
-	confirm         func(MovedTag) bool
+	confirm func(MovedTag) bool
+	kept    []api.KeptImage // the deployed images that stay although their tags have moved
 }
 
 // hasImages reports whether any app runs an image.
@@ -169,7 +167,7 @@ func (s *imageSet) applyImageDefaults(app intent.App, im *resolvedImage) (intent
 }
 
 // findImage returns the image of an app. Apps that name the same image get the same content, even if its tag moves
-// meanwhile. If the registry is unavailable, each app keeps its current image.
+// meanwhile.
 func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
 	if app.Run.Digest, err = s.pinnedDigest(app); err != nil {
 		return nil, err
@@ -177,7 +175,7 @@ func (s *imageSet) findImage(ctx context.Context, app intent.App) (im *resolvedI
 
 	run, before, pushed := app.Run, s.currentImage(app), s.pushedDigest(app.Run.Image, app.Name)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
-		return im.name == run.Image && im.pinnedDigest == run.Digest && im.pushedDigest == pushed && (im.registryErr == nil || im.digest == before.Digest)
+		return im.name == run.Image && im.pinnedDigest == run.Digest && im.pushedDigest == pushed
 	})
 	if built := s.builtImageFor(app); built != nil {
 		im = built
@@ -245,9 +243,8 @@ func (s *imageSet) loadImage(ctx context.Context, app intent.App) (*resolvedImag
 	}
 
 	im, err := s.loadFromSource(ctx, run.Image, s.pushedDigest(run.Image, app.Name), s.currentImage(app))
-	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) &&
-		s.belongsToSameProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
-		return s.fallBackToCurrentImage(ctx, run.Image, before, err)
+	if err != nil && ctx.Err() == nil && s.mayPull(app) && s.belongsToSameProject(s.currentImage(app), app) {
+		return nil, fmt.Errorf("%w; to keep the present image, add --pull missing", err)
 	}
 
 	if err == nil && run.Digest == "" {
@@ -287,9 +284,6 @@ func (s *imageSet) loadFromSource(ctx context.Context, name, pushed string, befo
 		src, err = source.FromRegistry(ctx, name, archs)
 	}
 
-	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
-		return s.fallBackToCurrentImage(ctx, name, before, err)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -301,17 +295,6 @@ func (s *imageSet) loadFromSource(ctx context.Context, name, pushed string, befo
 		s.client.warnOfMissingArchs(name, src)
 	}
 	return newResolvedImage(name, src.Image, src)
-}
-
-// fallBackToCurrentImage falls back to the image that the mesh already has for a name, because its registry is unreachable or
-// refuses.
-func (s *imageSet) fallBackToCurrentImage(ctx context.Context, name string, before api.Image, cause error) (*resolvedImage, error) {
-	s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), cause)
-	im, err := s.loadFromMesh(ctx, name, before.Digest)
-	if err == nil {
-		im.registryErr = cause
-	}
-	return im, err
 }
 
 func (c *Client) warnOfMissingArchs(name string, src *source.Source) {
@@ -348,16 +331,6 @@ func (s *imageSet) loadFromMesh(ctx context.Context, name, digest string) (*reso
 		return nil, err
 	}
 	return &resolvedImage{name: name, digest: digest, image: im}, nil
-}
-
-// imagesWithFailedPull returns the images that were not updated because their registries were unavailable.
-func (s *imageSet) imagesWithFailedPull() (list []api.KeptImage) {
-	for _, im := range s.images {
-		if im.registryErr != nil {
-			list = append(list, api.KeptImage{Name: im.name, Digest: im.digest, Why: im.registryErr.Error()})
-		}
-	}
-	return list
 }
 
 // reportChangedDigests emits one notice for each image name whose digest has changed. A second call repeats none.

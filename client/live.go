@@ -31,8 +31,8 @@ type LiveDeclaration struct {
 	Path string
 	Set  string
 	// Approve lets the program's initial changes go ahead even if they would need manual approval.
-	Approve         bool
-	RequireRegistry bool // fail if a registry cannot be reached, instead of keeping an app's current image
+	Approve bool
+	Pull    []string // as Declaration.Pull
 }
 
 // LiveProgram is a user's program that computes declarations from the state of the mesh. It is built for this machine, so
@@ -53,7 +53,7 @@ type LiveProgram struct {
 // caller must close the result.
 func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, err error) {
 	c := l.client
-	p := &LiveProgram{client: c, decl: d, metrics: metricCache{live: l}, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}
+	p := &LiveProgram{client: c, decl: d, metrics: metricCache{live: l}, images: &imageSet{client: c, path: d.Path}}
 	if p.source, err = load.OpenProgram(d.Path); err != nil {
 		return nil, err
 	}
@@ -240,9 +240,9 @@ func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewDat
 		return out, err
 	}
 
-	apps := slices.Clone(out.Apps)
-	for _, run := range out.Pins {
-		apps = append(apps, intent.App{Name: "pinned", Run: run})
+	apps, err := p.appsToPin(ctx, out)
+	if err != nil {
+		return out, err
 	}
 	for _, app := range apps {
 		if err := p.pinPackageOrImageDigest(ctx, app); err != nil {
@@ -264,6 +264,31 @@ func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewDat
 	return out, api.Invalid(err)
 }
 
+// appsToPin returns an app for each image or package of an output that has no pin yet. Their pull policies are decided as
+// those of a Declaration.
+func (p *LiveProgram) appsToPin(ctx context.Context, out intent.Output) ([]intent.App, error) {
+	apps := slices.Clone(out.Apps)
+	for _, run := range out.Pins {
+		apps = append(apps, intent.App{Name: "pinned", Run: run})
+	}
+	if err := applyPullPolicy(apps, p.decl.Pull); err != nil {
+		return nil, err
+	}
+
+	apps = slices.DeleteFunc(apps, func(app intent.App) bool { return app.Run.Build != nil || p.hasPin(app.Run.Source()) }) // a later check refuses a build
+	if !hasImages(intent.Intents{Apps: apps}) {
+		return apps, nil
+	}
+	if err := p.images.loadMeshImages(ctx); err != nil {
+		return nil, err
+	}
+	return apps, p.images.confirmMovedTags(ctx, apps)
+}
+
+func (p *LiveProgram) hasPin(source string) bool {
+	return slices.ContainsFunc(p.pins, func(pin topology.Pin) bool { return pin.Source == source })
+}
+
 func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 	return p.images.images[slices.IndexFunc(p.images.images, func(im *resolvedImage) bool { return im.digest == digest })]
 }
@@ -272,9 +297,7 @@ func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
-	case app.Run.Build != nil: // programs may not build images; a later check reports the error
-		return nil
-	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
+	case pin.Source == "" || p.hasPin(pin.Source):
 		return nil
 	case len(p.pins) == intent.MaxPins:
 		return p.invalidError(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
@@ -291,12 +314,9 @@ func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.Ap
 			pin.Digest = in.Apps[0].Run.Artifact
 		}
 	default:
-		if err := p.images.loadMeshImages(ctx); err != nil {
-			return err
-		}
 		im, err := p.images.findImage(ctx, app)
 		if err != nil {
-			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.QuoteArgForMessage(app.Run.Image), terminalSafeError{err})
+			return imageError(app, err)
 		}
 		pin.Digest, pin.Layers = im.digest, im.image.Layers()
 	}

@@ -106,7 +106,7 @@ type Run struct {
 	Layers map[string][]string `json:"layers,omitempty" hcl:",derived,image"`
 
 	// Pull says when apply asks the registry for Image: PullAlways, PullMissing or PullNever. The default acts as
-	// PullAlways, but warns if the tag now names another image and the app writes data. The mesh does not store this field.
+	// PullAlways, but an app that writes data keeps its image. The mesh does not store this field.
 	Pull string `json:"pull,omitempty" hcl:",image"`
 }
 

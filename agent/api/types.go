@@ -282,12 +282,12 @@ type ApplyResponse struct {
 	// Parted lists the volumes whose existing files are not visible under the new declarations. It is set after an apply
 	// with PartVolumes, and after a snapshot was restored.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
-	// KeptImages lists the images that were not updated because their registry was unreachable. The client fills it in,
+	// KeptImages lists the images that stay although their tags have moved. The client fills it in,
 	// since agents do not contact registries.
 	KeptImages []KeptImage `json:"kept_images,omitempty"`
 }
 
-// KeptImage is an image that the mesh keeps at its current digest, because the registry cannot be reached.
+// KeptImage is an image that the mesh keeps at its current digest, although its tag has moved.
 type KeptImage struct {
 	Name   string `json:"name"`
 	Digest string `json:"digest"`

@@ -103,8 +103,8 @@ func (a *app) restart(t *testing.T) {
 func (a *app) update(t *testing.T) {
 	a.version = "2 of " + a.name // no other app has this layer
 	name, pushed := a.publish(t, images.Variant(t, a.fixture(), map[string][]byte{"/version": []byte(a.version)}))
-	planned, _ := a.try(nil, "plan", a.file) // exits 2 for a change
-	applied := a.ganglion(t, "apply", a.file)
+	planned, _ := a.try(nil, "plan", "--pull", a.name, a.file) // exits 2 for a change
+	applied := a.ganglion(t, "apply", "--pull", a.name, a.file)
 	was := a.digest
 	a.digest = a.declaredDigest(t)
 	for _, out := range []string{planned, applied} {
@@ -120,12 +120,11 @@ func (a *app) update(t *testing.T) {
 // rollBack checks that apply keeps the image, and that rollback returns to the one before.
 func (a *app) rollBack(t *testing.T) {
 	was := a.copy.Pid
-	if out := a.ganglion(t, "apply", a.file); a.source == fromRegistry {
-		contains(t, out, " stays ", "cannot be reached")
-		contains(t, a.ganglion(t, "apply", "-o", "json", a.file), `"kept_images"`)
-		if out, err := a.try(nil, "apply", "--require-registry", a.file); err == nil {
-			t.Errorf("apply --require-registry succeeds without the registry:\n%s", out)
-		}
+	if out, err := a.try(nil, "apply", a.file); (err != nil) != (a.source == fromRegistry) {
+		t.Errorf("apply without the registry: %v:\n%s", err, out)
+	} else if err != nil {
+		contains(t, out+err.Error(), "cannot be reached", "add --pull missing")
+		a.ganglion(t, "apply", "--pull", "missing", a.file)
 	}
 	if a.locate(t, 0); a.copy.Pid != was || a.declaredDigest(t) != a.digest {
 		t.Fatal("apply changed the app, though its image is the same")

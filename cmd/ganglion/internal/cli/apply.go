@@ -59,8 +59,9 @@ beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
 
 A run.image is resolved here, with the logins of docker, and its layers are pushed
 like packages. Hosts never ask a registry. An image with run.build is built here
-first, by docker, podman or buildah. At a terminal, apply asks before a moved tag
-upgrades an app with data, unless run.pull, pull_policy or --pull decides.
+first, by docker, podman or buildah. A registry that refuses or is down is an error;
+--pull missing keeps the present images. After a tag has moved, an app with data keeps
+its image, unless run.pull, pull_policy, --pull or your answer at a terminal decides.
 
 A Compose project is a set, named as Compose names it, and --prune needs no --set.
 Several Compose files are merged. No apply takes an app of another set without --take.
@@ -83,7 +84,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.verbose, "verbose", false, "at a terminal, print every field of new declarations, as a script gets them")
-	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
+	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", true, "fail if a registry refuses or cannot be reached; to go on, use --pull missing")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
 
@@ -96,6 +97,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err != nil {
 		return err
 	}
+	if !a.requireRegistry {
+		return usagef("apply: --require-registry cannot be turned off; to keep the present images, use --pull missing")
+	}
 	if a.live {
 		return a.deployLiveProgram(ctx, path)
 	}
@@ -103,7 +107,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	a.cli.pushLog, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.isJSON()
 	a.source.Project.Prune = a.prune
 	d, err := a.cli.mesh().LoadWith(ctx, path, a.source.LoadOptions)
-	d.Prune, d.PartVolumes, d.RequireRegistry = a.prune, a.yes, a.requireRegistry
+	d.Prune, d.PartVolumes = a.prune, a.yes
 	if err = cmp.Or(err, checkPrune("apply", d)); err != nil {
 		return err
 	}

@@ -203,11 +203,19 @@ func (p *editedProject) failf(format string, args ...any) {
 	p.t.Fatalf("%s\n%s\n%s", fmt.Sprintf(format, args...), strings.Join(p.story, "\n"), status.out)
 }
 
-// apply applies files, and agrees if the command asks for that. It returns the text of that refusal, which must have
-// changed nothing.
+// apply applies files with the pull policy that their plan advises, and agrees if the command asks for that. It returns the
+// text of that refusal, which must have changed nothing.
 func (p *editedProject) apply(files edits.Checkout, flags string) (got result, refusal string) {
 	p.story = append(p.story, "files: "+files.String())
-	line := "apply " + flags + " " + files.Write(p.t, p.tag.image)
+	args := flags + " " + files.Write(p.t, p.tag.image)
+	switch advice := p.run("plan " + args).errs; {
+	case strings.Contains(advice, "add --pull missing"):
+		args += " --pull missing"
+	case strings.Contains(advice, "the present image stays"):
+		args += " --pull always"
+	}
+
+	line := "apply " + args
 	before := p.run("show").out
 	if got = p.run(line); got.code == 0 || !strings.Contains(got.errs, "--yes") {
 		return got, ""

@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"unicode"
 
@@ -210,9 +211,9 @@ func imageAgent(t *testing.T, mesh api.Images, packages ...api.Artifact) *fakeAg
 }
 
 // applied applies a declaration, and returns the request that the agent got.
-func (f *fakeAgent) applied(text string) (req api.ApplyRequest) {
+func (f *fakeAgent) applied(text string, flags ...string) (req api.ApplyRequest) {
 	f.t.Helper()
-	if r := f.run("apply", "--detach", writeFile(f.t, filepath.Join(f.t.TempDir(), "a.hcl"), text)); r.code != 0 {
+	if r := f.run(append([]string{"apply", "--detach", writeFile(f.t, filepath.Join(f.t.TempDir(), "a.hcl"), text)}, flags...)...); r.code != 0 {
 		f.t.Fatalf("%+v", r)
 	}
 	if _, body := f.request("/v1/apply"); json.Unmarshal(body, &req) != nil {
@@ -221,11 +222,12 @@ func (f *fakeAgent) applied(text string) (req api.ApplyRequest) {
 	return req
 }
 
-// Two apps may run different images of one name. Without the registry each keeps its own.
-func TestAppsKeepTheirImagesWithoutTheRegistry(t *testing.T) {
+// Two apps may run different images of one name. Without the registry the apply fails, and with its advice each keeps its own.
+func TestApplyFailsWithoutTheRegistryUnlessToldToKeepImages(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("DOCKER_CONFIG", t.TempDir())
-	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotImplemented) }))
+	var status atomic.Int64
+	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
 	defer registry.Close()
 	name := registry.Listener.Addr().String() + "/shop:1"
 	f := imageAgent(t, api.Images{
@@ -234,8 +236,19 @@ func TestAppsKeepTheirImagesWithoutTheRegistry(t *testing.T) {
 	})
 	content, _ := image.Image{Platforms: []image.Platform{{Arch: "amd64", Layers: []image.Layer{{Digest: sumOf("")}}}}}.Encode()
 	f.answer("GET /v1/images/{digest}", api.ImageContent{Image: content})
+	apps := imageApp("a", name, "") + imageApp("b", name, "") + imageApp("new", name, "")
+	file := writeFile(t, filepath.Join(t.TempDir(), "a.hcl"), apps)
+	for _, refusal := range []int64{http.StatusNotImplemented, http.StatusForbidden, http.StatusNotFound} {
+		status.Store(refusal)
+		for _, line := range []string{"plan", "apply --detach", "apply --require-registry"} {
+			if r := f.run(append(strings.Fields(line), file)...); r.code != exitFailed || !strings.Contains(r.errs, "add --pull missing") {
+				t.Errorf("%s after status %d: %+v", line, refusal, r)
+			}
+		}
+	}
+
 	got := map[string]string{}
-	for _, app := range f.applied(imageApp("a", name, "") + imageApp("b", name, "") + imageApp("new", name, "")).Intents.Apps {
+	for _, app := range f.applied(apps, "--pull=missing").Intents.Apps {
 		got[app.Name] = app.Run.Digest
 	}
 	want(t, "images", fmt.Sprint(got), fmt.Sprint(map[string]string{"a": sumOf("a"), "b": sumOf("b"), "new": sumOf("a")}))

@@ -44,7 +44,7 @@ func (a *applyCmd) deployLiveProgram(ctx context.Context, path string) error {
 	}
 
 	c.pushLog, c.showsLayers = c.outUnlessJSON(a.format), !a.format.isJSON()
-	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: set, Approve: a.yes, RequireRegistry: a.requireRegistry})
+	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: set, Approve: a.yes, Pull: a.source.Pull})
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func parsePlanTime(at string, now time.Time) (time.Time, error) {
 }
 
 // dryRunLiveProgram implements "plan --live". It dry-runs a live program, and prints the changes that it would make.
-func dryRunLiveProgram(ctx context.Context, c *cli, req api.ApplyRequest, args []string, snapshotFile, simulatedTime string, f *outputFormat) error {
+func dryRunLiveProgram(ctx context.Context, c *cli, req api.ApplyRequest, pull, args []string, snapshotFile, simulatedTime string, f *outputFormat) error {
 	switch {
 	case len(args) == 0:
 		return usagef("plan: --live needs the PATH of a live program")
@@ -112,7 +112,7 @@ func dryRunLiveProgram(ctx context.Context, c *cli, req api.ApplyRequest, args [
 	}
 
 	c.pushLog = c.outUnlessJSON(f)
-	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: args[0], Set: set})
+	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: args[0], Set: set, Pull: pull})
 	if err != nil {
 		return err
 	}

@@ -265,7 +265,8 @@ func TestApplyAfterDockerImportKeepsThePulledImage(t *testing.T) {
 			e.put("image-ran", ran)
 			e.put("pulled", `"db@sha256:0"`)
 			e.expect(0, "apply --copy-data", "takes the image")
-			e.expect(code, "plan", "")
+			e.expect(0, "plan", "")
+			e.expect(code, "plan --pull db", "")
 		})
 	}
 }

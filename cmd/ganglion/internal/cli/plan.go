@@ -79,7 +79,7 @@ refused.`,
 		if err := source.checkLiveProgramFlags("plan"); err != nil {
 			return err
 		}
-		return dryRunLiveProgram(cmd.Context(), c, req, args, from, at, f)
+		return dryRunLiveProgram(cmd.Context(), c, req, source.Pull, args, from, at, f)
 	}
 	return cmd
 }

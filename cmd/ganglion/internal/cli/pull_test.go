@@ -56,15 +56,16 @@ func movedRegistry(t *testing.T) (addr string, asked *atomic.Int64) {
 // Both tags have moved. Only the image of db has a volume, and cron runs that image without writing to it.
 func TestPullHandlesUpdatedImageTags(t *testing.T) {
 	addr, asked := movedRegistry(t)
-	const question, warning = "Upgrade?", "may migrate the data of shop-db; to keep"
+	const question, warning = "Upgrade?", "may migrate the data of shop-db; the present image stays. To upgrade, add --pull db,cron"
 	for _, c := range []struct {
 		keys, flags, answer string // keys are those of all services; an answer needs a terminal
 		upgraded, says      string
 	}{
-		{upgraded: "db cron web", says: warning},
+		{upgraded: "web", says: warning},
+		{flags: "--pull db,cron", upgraded: "db cron"},
 		{answer: "y\n", upgraded: "db cron web", says: question},
 		{answer: "\n", upgraded: "web", says: question},
-		{answer: "n\n", flags: "--yes", upgraded: "db cron web", says: warning},
+		{answer: "n\n", flags: "--yes", upgraded: "web", says: warning},
 		{answer: "n\n", keys: "pull_policy: always", upgraded: "db cron web"},
 		{answer: "y\n", keys: "pull_policy: if_not_present"},
 		{keys: "pull_policy: never"},
@@ -102,7 +103,7 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 		if !strings.Contains(got.errs, c.says) || c.says == "" && strings.Contains(got.errs, "migrate") {
 			t.Errorf("%+v: %+v", c, got)
 		}
-		if refused := strings.Contains(c.says, "--pull"); refused || got.code != 0 {
+		if refused := strings.Contains(c.says, "--pull") && c.says != warning; refused || got.code != 0 {
 			if !refused || got.code == 0 {
 				t.Errorf("%+v: %+v", c, got)
 			}

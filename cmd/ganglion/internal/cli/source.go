@@ -74,8 +74,8 @@ func (s *sourceFlags) firstPath(operation string, words []string) (string, error
 // checkLiveProgramFlags refuses the flags that a live program does not take.
 func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 	p := s.Project
-	if s.Take || p.CopyData || p.Name != "" || p.Convert || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
-		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", operation)
+	if s.Take || p.CopyData || p.Name != "" || p.Convert || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0 {
+		return usagef("%s: --live takes one PATH, and neither --take nor the flags of Compose projects", operation)
 	}
 	return nil
 }

@@ -22,9 +22,6 @@ import (
 // refusal, or for a fault of the client's set-up.
 var ErrUnreachable = errors.New("the registry cannot be reached")
 
-// RefusedError means that a registry refuses to serve an image: it has none of that name, or the login is not valid.
-type RefusedError struct{ error }
-
 // resolveTimeout bounds the reading of an image's manifests and configurations.
 const resolveTimeout = time.Minute
 
@@ -152,11 +149,9 @@ func (r registry) explainError(err error) error {
 	case status == http.StatusTooManyRequests:
 		return fmt.Errorf("registry %s limits requests (status 429); try later, run docker login %[1]s, or pin the image with run.digest", host)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return RefusedError{
-			fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host),
-		}
+		return fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host)
 	case status == http.StatusNotFound:
-		return RefusedError{fmt.Errorf("registry %s has no such image; check the name and the tag", host)}
+		return fmt.Errorf("registry %s has no such image; check the name and the tag", host)
 	case status >= http.StatusInternalServerError, status == 0 && isConnectionFailure(err):
 		return fmt.Errorf("%w: %.300q; without one, use docker save NAME | ganglion image push NAME", ErrUnreachable, err.Error())
 	case status == 0 && errors.Is(err, http.ErrSchemeMismatch):

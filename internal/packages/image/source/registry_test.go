@@ -86,7 +86,7 @@ func TestImagesArePulledFromARegistry(t *testing.T) {
 		t.Setenv("XDG_RUNTIME_DIR", home)
 		src, err := FromRegistry(t.Context(), host+"/"+c.image, both)
 		check(t, c.name, src, err, c.want)
-		if errors.Is(err, ErrUnreachable) != (c.image == "shop:broken") { // apply then keeps the old image
+		if errors.Is(err, ErrUnreachable) != (c.image == "shop:broken") {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
