@@ -80,9 +80,13 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 	}
 	has(plan.Warnings, "shop loses its backup")
 	has(plan.Warnings, "shop loses its mirror")
-	has(apply(h.Client, shop("data", week)).BackupWarnings, "shop gets a shorter keep")
+	shorter := shop("data", week)
+	failsWith(t, h.Post(t.Context(), "/v1/apply", nil, shorter, nil), api.CodeRejected, "--accept shorter-keep")
+	shorter.Accept = []api.RiskKind{api.RiskShorterKeep}
+	has(apply(h.Client, shorter).BackupWarnings, "shop gets a shorter keep")
+	failsWith(t, h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{}, nil), api.CodeRejected, "--accept backup-ends")
 	var back api.RollbackResponse
-	if err := h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{}, &back); err != nil {
+	if err := h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{Accept: []api.RiskKind{api.RiskBackupEnds}}, &back); err != nil {
 		t.Fatal(err)
 	}
 	has(back.BackupWarnings, "shop loses its backup")

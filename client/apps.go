@@ -86,11 +86,13 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 }
 
 // Rollback returns an app to a version from its history. An empty req.To means the last one that rolled out successfully.
-// Waiting for the change succeeds even if some copies cannot be scheduled. The rollback is refused if that version declares
-// its volumes differently, so that the app would lose access to existing files. The error is then an *api.Error, which lists
-// those volumes in the field Parted. Set req.PartVolumes to roll back anyway.
+// Waiting for the change succeeds even if some copies cannot be scheduled. The rollback is refused if it has a risk that
+// req does not accept, such as an app that would lose access to files of its volumes. RisksOf returns the risks of that error.
 func (c *Client) Rollback(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
-	resp, err := postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), req)
+	resp, err := sendAccepting(req.Accept, func(accept []api.RiskKind) (api.RollbackResponse, error) {
+		req.Accept = accept
+		return postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), req)
+	})
 	c.warnOfPartedVolumes(resp.Parted)
 	return newChange(c, resp, err, rollbackCondition(resp))
 }

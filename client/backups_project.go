@@ -162,6 +162,10 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 
 	chosen, warnings := chooseConsistentBackups(series)
 	plan.Warnings = append(plan.Warnings, warnings...)
+	if i := slices.IndexFunc(chosen, func(b api.Backup) bool { return b.ProofFailed }); i >= 0 {
+		return nil, api.Errorf(api.CodeRejected, "restore %s: backup %s has failed its proof; nothing was changed; choose an earlier time with --at "+
+			"(ganglion backup list %[1]s), or restore that copy by itself: ganglion backup restore %[1]s --id %[2]s", chosen[i].Copy, chosen[i].ID)
+	}
 
 	// A dry run, in the order of Run, shows whether all copies can be restored.
 	batch, planned := c.NewBatch(req.Set), make([]*Change[api.RecoverResponse], len(chosen))

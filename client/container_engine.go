@@ -101,7 +101,7 @@ func (dep *Deployment) resolveProject(ctx context.Context) error {
 	}
 
 	if err = dep.queryContainerEngines(ctx, paths); err == nil {
-		dep.warnOfDataLeftBehind(mesh)
+		dep.findDataLeftBehind(mesh)
 	}
 	return err
 }
@@ -122,7 +122,7 @@ func (dep *Deployment) prepareContainerImport(ctx context.Context, enginePaths m
 		return err
 	}
 	if err = dep.checkDataSource(mesh); err == nil { // check again, because the images may have added volumes
-		dep.warnOfUncopiedData(mesh)
+		dep.findUncopiedData(mesh)
 	}
 	return err
 }
@@ -140,18 +140,16 @@ func (dep *Deployment) volumesStartingEmpty(existing existingApps, list []volume
 	return names
 }
 
-// LeavesData reports whether Apply may leave existing data behind. That is so if a volume would start empty although Docker
-// or podman has files for it, or if Declaration.CopyData is set and no files were found for a volume. Prepare has warned
-// about each such volume.
-func (dep *Deployment) LeavesData() bool { return dep.leavesData }
+func (dep *Deployment) addEngineRisk(app, format string, args ...any) {
+	dep.localRisks = append(dep.localRisks, api.NewRisks(api.RiskEngineData, app, fmt.Sprintf(format, args...))...)
+}
 
-// warnOfDataLeftBehind warns about each new volume that starts empty although Docker or podman has data for it.
-func (dep *Deployment) warnOfDataLeftBehind(existing existingApps) {
+// findDataLeftBehind adds a risk for each new volume that starts empty although Docker or podman has data for it.
+func (dep *Deployment) findDataLeftBehind(existing existingApps) {
 	list, _ := dep.volumeTransfers()
 	for _, t := range list {
 		if !existing.hasVolume(t.app, t.volume) {
-			dep.leavesData = true
-			dep.client.notifyf(NoticeWarning, "%s: volume %s starts empty, and its data stays in %s; apply --copy-data brings it along", t.app, t.volume, t.copies[0])
+			dep.addEngineRisk(t.app, "%s: volume %s starts empty, and its data stays in %s; apply --copy-data brings it along", t.app, t.volume, t.copies[0])
 		}
 	}
 	if e := dep.engines; e.withProject == nil && e.firstErr != nil {
@@ -176,13 +174,9 @@ func (dep *Deployment) checkDataSource(existing existingApps) error {
 	return nil
 }
 
-// warnOfUncopiedData warns about volumes whose data cannot be imported. It also warns about old containers whose restart
+// findUncopiedData adds risks for volumes whose data cannot be imported. It also warns about old containers whose restart
 // policy would make Docker or podman run them alongside the new apps.
-func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
-	warn := func(format string, args ...any) {
-		dep.leavesData = true
-		dep.client.notifyf(NoticeWarning, format, args...)
-	}
+func (dep *Deployment) findUncopiedData(existing existingApps) {
 	if e := dep.engines; e.withProject != nil && len(e.withProject.ContainersWithRestartAlways(e.project)) > 0 {
 		dep.client.notifyf(NoticeWarning, "%s starts these containers again with its daemon, beside the apps; after the move, run: %[1]s update --restart=no %s",
 			e.withProject.Name, strings.Join(e.withProject.ContainersWithRestartAlways(e.project), " "))
@@ -191,7 +185,7 @@ func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
 	list, unmatched := dep.volumeTransfers()
 	for _, h := range unmatched {
 		if existing.isNewOrAwaitingData(h.app) {
-			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service",
+			dep.addEngineRisk(h.app, "%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service",
 				h.app, h.VolumeSource, textfile.QuoteArgForMessage(h.At))
 		}
 	}
@@ -199,7 +193,7 @@ func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
 	if remote := dep.engines.remoteSource(); remote != nil {
 		for _, t := range list {
 			if src := t.copies[0][0]; src.IsLocalDir() && existing.volumeNeedsInitialData(t.app, t.volume) {
-				warn("%s: volume %s gets the files of this machine's %s, although %s runs on another machine; if the data is there, run the command there",
+				dep.addEngineRisk(t.app, "%s: volume %s gets the files of this machine's %s, although %s runs on another machine; if the data is there, run the command there",
 					t.app, t.volume, src, remote.Name)
 			}
 		}
@@ -208,8 +202,8 @@ func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
 	switch e, empty := dep.engines, strings.Join(dep.volumesStartingEmpty(existing, list), ", "); {
 	case empty == "":
 	case e.withProject != nil:
-		warn("%s has no data for these volumes, so they start empty: %s", e.withProject.Name, empty)
+		dep.client.notifyf(NoticeWarning, "%s has no data for these volumes, so they start empty: %s", e.withProject.Name, empty)
 	default:
-		warn("no engine of this machine has project %s, so these volumes start empty: %s", textfile.QuoteArgForMessage(e.project.Name), empty)
+		dep.addEngineRisk("", "no engine of this machine has project %s, so these volumes start empty: %s", textfile.QuoteArgForMessage(e.project.Name), empty)
 	}
 }

@@ -21,13 +21,22 @@ type Declaration struct {
 	// are relative to it. Empty: the working directory.
 	Path string
 	// Set is the name under which these objects are managed as a group, like a Helm release. If Prune is true, Apply deletes
-	// members of the group that are no longer declared. It does not ask first; Preview.Data lists the data that would be
-	// removed.
+	// members of the group that are no longer declared. If such an app has data, that is the risk
+	// prune-data.
 	Set   string
 	Prune bool
-	// PartVolumes permits a change that detaches an app from its existing data, such as removing a volume. Preview.Parted
-	// lists the affected volumes.
+	// Accept lists the kinds of risks that do not refuse the apply. Preview.Risks lists the risks, and so does RisksOf for the
+	// error of a refused apply.
+	Accept []api.RiskKind
+	// PartVolumes accepts the risks volume-files and prune-data, as --yes does.
 	PartVolumes bool
+	// ConfirmRisks, if set, is called with the risks that would refuse the apply. It accepts them by returning nil.
+	ConfirmRisks func([]api.Risk) error
+	// KeptData starts a new app from the data that a host keeps of a deleted app of its name. Without it, such data is the
+	// risk empty-start.
+	KeptData bool
+	// OfferKeptData, if set, is called with the risks of that kind. It sets KeptData by returning true.
+	OfferKeptData func([]api.Risk) bool
 	// Pull overrides Run.Pull. It holds either one pull policy for all apps, or the names of the services or apps whose
 	// images are pulled. In the second case the other apps keep their current images.
 	Pull []string
@@ -56,11 +65,12 @@ type Declaration struct {
 type Project struct {
 	Dropped []string // the project's deployed apps that its Compose files no longer declare
 	// Stranger is set if the files share so few services with the deployed set that they may be a different project with
-	// the same name.
+	// the same name. Apply then has the risk other-project.
 	Stranger bool
 
 	compareErr error // why the project could not be compared with the mesh; nil if it was
 	engine     docker.Project
+	risks      []api.Risk // the risks that follow from unset variables
 }
 
 // LoadOptions are the options of LoadWith.
@@ -92,6 +102,8 @@ func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Declaration, error) {
 	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
 	unchecked := api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", path)
+	var accept []api.RiskKind
+	accept, o.Project.Accept = splitAccept(o.Project.Accept)
 	l.Set, l.Project = o.Set, load.ProjectOptions(o.Project)
 	l.Mesh = func(ctx context.Context) (mesh *load.DeployedState, _ error) {
 		switch {
@@ -112,11 +124,15 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	}
 
 	in, project, err := l.Read(ctx, path)
-	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData}
+	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData, Accept: accept}
 	if project != nil {
 		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, compareErr: unchecked}
-		d.Project.Stranger = project.Added > 0 && len(project.Dropped) >= max(project.Stays, 1) && len(project.Dropped)+project.Added > 2
+		d.Project.Stranger = admit.MayBeOtherProject(project.Stays, project.Added, len(project.Dropped))
 		d.Project.engine = docker.Project{Name: project.Name, Volumes: project.Named}
+		for _, lost := range project.Lost {
+			d.Project.risks = append(d.Project.risks, api.NewRisks(api.RiskUnsetVariable, lost.App,
+				lost.App+" would lose the value of "+lost.Setting+", because a variable is not set; set it in .env or in the environment")...)
+		}
 		for _, data := range project.Data {
 			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,7 +38,8 @@ type Deployment struct {
 	planOnly bool // the deployment will not be applied, so it must not start a stopped Docker daemon
 
 	engines    localEngines
-	leavesData bool
+	kept       []topology.KeptData // the data from which new copies start
+	localRisks []api.Risk          // the risks that the leader cannot know, because they follow from this machine's files
 
 	committedChanges []intent.Change // the changes that ApplyHosts and StartSuccessors have already committed
 }
@@ -58,7 +60,11 @@ func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*De
 		return nil, err
 	}
 
-	dep.planOnly = planOnly
+	if dep.planOnly = planOnly; d.Project != nil {
+		dep.localRisks = slices.DeleteFunc(slices.Clone(d.Project.risks), func(r api.Risk) bool { // the caller may have left the app out
+			return !slices.ContainsFunc(d.Intents.Apps, func(app intent.App) bool { return app.Name == r.App })
+		})
+	}
 	if err := dep.resolveProject(ctx); err != nil {
 		dep.Close()
 		return nil, err
@@ -68,7 +74,7 @@ func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*De
 
 // prepareOffline packs the local packages. The images are not resolved yet.
 func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment, error) {
-	if err := d.Intents.Validate(); err != nil {
+	if err := cmp.Or(d.Intents.Validate(), api.CheckAccept(d.Accept)); err != nil {
 		return nil, api.Invalid(err)
 	}
 	secrets, err := admit.UsedSecrets(d.Intents, d.Secrets)
@@ -110,6 +116,9 @@ func (dep *Deployment) Push(ctx context.Context) error {
 	if _, err := dep.checkedDataPlan(ctx); err != nil {
 		return err
 	}
+	if err := dep.acceptRisks(dep.localRisks); err != nil {
+		return err
+	}
 	if err := dep.checkPublishedPorts(ctx); err != nil {
 		return err
 	}
@@ -137,12 +146,16 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err == nil {
 		err = dep.checkFilesAreHere(ctx)
 	}
+	if err == nil {
+		err = dep.acceptPrune(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
 	req.AwaitData, req.PartVolumes = data.heldApps, dep.decl.PartVolumes
 
-	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
+	resp, err := dep.postAccepting(ctx, &req)
+	data.heldApps = req.AwaitData
 	dep.client.warnOfPartedVolumes(resp.Parted)
 	if err == nil {
 		err = dep.images.nameImportedImages(ctx)
@@ -179,9 +192,7 @@ func (dep *Deployment) applyRequest(scenario WhatIf) api.ApplyRequest {
 		Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune,
 		Lose: scenario.Lose, Drain: scenario.Drain, Secrets: dep.decl.Secrets,
 	}
-	if req.Take = dep.decl.Take; req.Prune {
-		req.Keep = dep.decl.Keep
-	}
+	req.Take, req.Keep = dep.decl.Take, dep.decl.Keep
 	return req
 }
 

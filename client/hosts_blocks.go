@@ -9,7 +9,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
@@ -39,9 +38,12 @@ func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) e
 		return err
 	}
 
-	whole, err := post[topology.Preview](ctx, c, "/v1/plan", nil, req)
-	if refused := len(whole.Refused) > 0 || len(whole.Parted) > 0 && !dep.decl.PartVolumes; err != nil || refused || !ChangesHosts(whole.Changes) {
+	whole, err := dep.Plan(ctx, WhatIf{})
+	if err != nil || len(whole.Refused) > 0 || !ChangesHosts(whole.Changes) {
 		return err // err is nil for a refused plan; the later Apply call reports the refusal
+	}
+	if err := dep.acceptRisks(whole.Risks); err != nil {
+		return err
 	}
 
 	resp, err := postOnce[api.ApplyResponse](ctx, c,

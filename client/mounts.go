@@ -38,24 +38,16 @@ func localDataAtVolumePaths(apps []intent.App) (list []LocalData) {
 	return list
 }
 
-// HiddenFiles returns the new volumes that would start empty, although hosts have files at their paths.
-func (dep *Deployment) HiddenFiles(ctx context.Context) ([]topology.HiddenFiles, error) {
-	if len(volumesOverHostDirs(dep.decl.Intents.Apps)) == 0 {
-		return nil, nil
+// dropRisksOfCopiedData removes the empty starts from a preview that this machine's files prevent.
+func (dep *Deployment) dropRisksOfCopiedData(p *Preview) {
+	if !dep.decl.CopyData {
+		return
 	}
-	preview, err := dep.Plan(ctx, WhatIf{})
-	return preview.Hidden, err
-}
-
-// dropWarningsOfCopiedFiles removes the warnings about those volumes from a preview that get the files of this machine.
-func (dep *Deployment) dropWarningsOfCopiedFiles(p *Preview) {
-	p.Hidden = slices.DeleteFunc(p.Hidden, func(h topology.HiddenFiles) bool {
-		copied := dep.copiesFilesOf(h)
-		if copied {
-			p.Warnings = slices.DeleteFunc(p.Warnings, func(line string) bool { return line == h.String() })
-		}
-		return copied
-	})
+	p.Hidden = slices.DeleteFunc(p.Hidden, dep.copiesFilesOf)
+	transfers, _ := dep.volumeTransfers()
+	p.SetRisks(slices.DeleteFunc(slices.Clone(p.Risks), func(r api.Risk) bool {
+		return (r.Kind == api.RiskHostFiles || r.Kind == api.RiskKeptData) && slices.ContainsFunc(transfers, func(t volumeTransfer) bool { return t.app == r.App })
+	}))
 }
 
 // checkFilesAreHere refuses to copy data on another machine than the host that has the files for a new volume.

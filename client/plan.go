@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
@@ -38,7 +39,8 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 		return Preview{}, err
 	}
 	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(what))
-	dep.dropWarningsOfCopiedFiles(&p)
+	dep.dropRisksOfCopiedData(&p)
+	p.SetRisks(dep.risksOfPlan(p))
 	if err == nil && len(p.Refused) > 0 {
 		var keys []signature.Key
 		if keys, err = dep.client.trustedSigningKeys(ctx); err == nil {
@@ -94,9 +96,10 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 		return p, p.Err
 	}
 	p.Warnings = append(p.Warnings, uncompared...)
-	p.Warnings = append(p.Warnings, admit.UnknownLabels(in, b.Seen)...)
-	p.Warnings = append(p.Warnings, admit.UnknownPlaces(in, b.State)...)
-	p.Warnings = append(p.Warnings, admit.LinkWarnings(in, b.State)...)
+	if change.Put != nil {
+		b.Seen.Settled = true // a snapshot gets no further reports
+		p.SetRisks(api.Accepting(admit.Risks(b.State, b.Seen, *change.Put), d.Accept, d.PartVolumes))
+	}
 
 	if len(p.Refused) > 0 {
 		var lines []string

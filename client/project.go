@@ -19,7 +19,7 @@ type ProjectOptions struct {
 	Name     string // project name; default: the value of --set, or else the name that Compose would choose
 	Profiles []string
 	EnvFiles []string
-	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
+	Accept   []string // kinds of risks for Declaration.Accept, and the unsupported Compose keys that may be ignored; "all" is all keys
 	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
 	// Convert lets the project take over its apps in the form of release 0.2, which have the plain names of its services.
 	// They keep their names and volumes, and restart once. Without Convert, such a project is refused.
@@ -140,7 +140,8 @@ func (c *Client) deleteAppsOfSet(ctx context.Context, set string, denial error) 
 	for _, change := range changes {
 		one := change.Response
 		all.Revision = max(all.Revision, one.Revision)
-		all.Changes, all.Data, all.Dangling = append(all.Changes, one.Changes...), append(all.Data, one.Data...), append(all.Dangling, one.Dangling...)
+		all.Changes, all.Data = append(all.Changes, one.Changes...), append(all.Data, one.Data...)
+		all.AddRisks(one.AllRisks()...)
 	}
 	return all, nil
 }

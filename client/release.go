@@ -5,93 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 )
-
-// SecretsOfData returns a warning for each secret that the deployment changes or empties, if an app that writes data uses
-// it. Such a change is risky, because a database reads its password from a variable only at its first start.
-func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err error) {
-	if lines, err = dep.warningsForBlankSecrets(ctx); err != nil {
-		return nil, err
-	}
-
-	dataApps := slices.DeleteFunc(slices.Clone(dep.decl.Intents.Apps), func(app intent.App) bool { return !spec.WritesData(app) || len(app.Secrets) == 0 })
-	if len(dataApps) == 0 {
-		return lines, nil
-	}
-	preview, err := post[struct{ Changes []intent.Change }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
-	changeOf := func(kind, name string) (change intent.Change) {
-		if i := slices.IndexFunc(preview.Changes, func(c intent.Change) bool { return c.Kind == kind && c.Name == name }); i >= 0 {
-			change = preview.Changes[i]
-		}
-		return change
-	}
-
-	users := map[string][]string{} // for each secret that the deployment changes, the existing apps with data that use it
-	for _, app := range dataApps {
-		change := changeOf(intent.ChangeApp, app.Name)
-		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
-			// An app also gets another value if the secret stays as it is, but the app runs with one that is not current.
-			i := slices.IndexFunc(change.Fields, func(f intent.FieldChange) bool { return f.Path == "secrets."+name+".version" && f.From != nil })
-			switch {
-			case change.Op == intent.OpAdd || app.Secrets[name].Certificate != "":
-			case changeOf(intent.ChangeSecret, name).Op == intent.OpChange:
-				users[name] = append(users[name], app.Name)
-			case i >= 0:
-				lines = append(lines, fmt.Sprintf("secret %s gets another value (v%v → v%v), and the data of %s may depend on the present one; "+
-					"to keep that, first run ganglion secret rollback %[1]s --to v%[2]v",
-					name, change.Fields[i].From, change.Fields[i].To, app.Name))
-			}
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(users)) {
-		lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset",
-			name, phrase.List(users[name])))
-	}
-	return lines, err
-}
-
-// warningsForBlankSecrets warns if a Compose deployment would replace a secret, such as a database password, with an empty
-// string. Only stateful apps are checked. A plan does not list this as a changed secret, because empty values are not stored
-// as secrets.
-func (dep *Deployment) warningsForBlankSecrets(ctx context.Context) (lines []string, _ error) {
-	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, spec.WritesData) {
-		return nil, nil
-	}
-	mesh, err := dep.client.fetchExistingApps(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	for _, app := range dep.decl.Intents.Apps {
-		before := mesh.specs[app.Name]
-		for _, secret := range slices.Sorted(maps.Keys(before.Secrets)) {
-			if spec.WritesData(app) && emptiesSecret(before, app, secret) {
-				lines = append(lines,
-					fmt.Sprintf("secret %s is emptied, and the data of %s may depend on its present value; to keep that, leave its variable unset", secret, app.Name))
-			}
-		}
-	}
-	return lines, nil
-}
-
-// emptiesSecret reports whether an environment variable of an app changes only by losing its reference to the named secret.
-func emptiesSecret(before, after intent.App, secret string) bool {
-	for name, value := range after.Run.Env {
-		if oldValue := before.Run.Env[name]; oldValue != value && strings.ReplaceAll(oldValue, intent.SecretValue(secret), "") == value {
-			return true
-		}
-	}
-	return false
-}
 
 // StartSuccessors avoids downtime when new Compose services replace old ones. It applies the deployment without deleting
 // anything, and waits until the apps are ready. A later Apply deletes the old apps, which keep their routes and published
@@ -126,12 +47,15 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 		}
 	}
 
-	// Dry-run the complete deployment, including its deletions, and start nothing if it would be refused. If it would detach
-	// volume data without permission, leave the error to the later Apply.
-	whole, err := post[struct{ Parted []topology.PartedVolume }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
-	if err != nil || len(whole.Parted) > 0 && !d.PartVolumes {
+	// Dry-run the complete deployment, including its deletions, and start nothing if it would be refused.
+	whole, err := dep.Plan(ctx, WhatIf{})
+	if err == nil {
+		err = dep.acceptRisks(whole.Risks)
+	}
+	if err != nil || len(dep.kept) > 0 {
 		return err
 	}
+	first.decl.Accept, first.localRisks = dep.decl.Accept, nil
 
 	change, err := first.Apply(ctx)
 	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
@@ -141,8 +65,10 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	}
 	dep.committedChanges = append(dep.committedChanges, change.Response.Changes...)
 	// The leader sends these warnings only once, so the later Apply could not show them.
-	for _, warning := range slices.Concat(change.Response.UpdateWarnings, change.Response.EarlierData) {
-		dep.client.notifyf(NoticeWarning, "%s", warning)
+	for _, r := range change.Response.Risks {
+		if r.Kind == api.RiskUpdate {
+			dep.client.notifyf(NoticeWarning, "%s", r.Text)
+		}
 	}
 
 	versions := maps.Clone(change.Response.Versions)

@@ -15,9 +15,24 @@ func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 }
 
 // SetSecret sets, generates or rolls back the value of a secret. Each app that declares the secret
-// gets a new version.
+// gets a new version. Generate keeps the value of a secret that exists, unless Replace is set.
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
-	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
+	send := func(req api.SetSecretRequest) (api.SetSecretResponse, error) {
+		return sendAccepting(req.Accept, func(accept []api.RiskKind) (api.SetSecretResponse, error) {
+			req.Accept = accept
+			return postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
+		})
+	}
+
+	// A leader of 0.6 refuses the key "replace", and replaces a value unless it gets "if_missing".
+	first := req
+	if req.Generate && !req.IfMissing {
+		first.Replace, first.IfMissing = false, !req.Replace
+	}
+	resp, err := send(first)
+	if err == nil && resp.Kept && req.Replace {
+		resp, err = send(req)
+	}
 	return newChange(c, resp, err, secretRolloutCondition(resp.Versions))
 }
 

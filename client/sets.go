@@ -89,7 +89,10 @@ func postToSet[R any](ctx context.Context, c *Client, set, verb string, req any)
 // back, none does. Wait also fails if a service was pruned since, or if an app of the set is down afterwards. Do not call
 // Wait on the result of a dry run.
 func (c *Client) RollbackSet(ctx context.Context, set string, req api.SetRollbackRequest) (*SetChange[api.SetRollbackResponse], error) {
-	change, err := postToSet[api.SetRollbackResponse](ctx, c, set, "rollback", req)
+	change, err := sendAccepting(req.Accept, func(accept []api.RiskKind) (*SetChange[api.SetRollbackResponse], error) {
+		req.Accept = accept
+		return postToSet[api.SetRollbackResponse](ctx, c, set, "rollback", req)
+	})
 	if err != nil || req.DryRun {
 		return change, err
 	}

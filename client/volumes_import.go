@@ -251,6 +251,9 @@ func (dep *Deployment) copyData(ctx context.Context, plan dataPlan) error {
 				t.copies[0], t.volume, t.app, withRootHint(err))
 		}
 	}
+	if err := dep.restoreKeptData(ctx); err != nil {
+		return err
+	}
 	dep.warnOfEnabledUnits(plan.heldApps)
 	for _, app := range plan.heldApps {
 		if _, err := c.Control(ctx, Start, app); err != nil {
@@ -260,16 +263,8 @@ func (dep *Deployment) copyData(ctx context.Context, plan dataPlan) error {
 	return nil
 }
 
-// fillVolume waits until the app is placed, and then copies the files into the volume of each of its copies. A shared
-// volume is filled only through copy 0.
-func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
-	c := dep.client
-	i := slices.IndexFunc(dep.decl.Intents.Apps, func(a intent.App) bool { return a.Name == t.app })
-	app := dep.decl.Intents.Apps[i]
-	if app.Count != nil && *app.Count == 0 {
-		return errors.New("the app has no copy")
-	}
-
+// awaitPlacement waits until each copy of an app has a host, and returns the sorted ids of the copies.
+func (c *Client) awaitPlacement(ctx context.Context, app intent.App) ([]string, error) {
 	placed := map[string]bool{}
 	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		if len(list) == 0 {
@@ -284,12 +279,24 @@ func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
 		}
 		return progressVerdict{done: len(placed) >= max(app.Copies(), 1), waitReason: app.Name + " has yet to be placed"}
 	}
+	_, err := c.awaitCondition(ctx, waitCondition{app: app.Name, judge: judge}, waitLimit{timeout: placeTimeout})
+	return slices.Sorted(maps.Keys(placed)), err
+}
 
-	if _, err := c.awaitCondition(ctx, waitCondition{app: app.Name, judge: judge}, waitLimit{timeout: placeTimeout}); err != nil {
-		return err
+// fillVolume waits until the app is placed, and then copies the files into the volume of each of its copies. A shared
+// volume is filled only through copy 0.
+func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
+	i := slices.IndexFunc(dep.decl.Intents.Apps, func(a intent.App) bool { return a.Name == t.app })
+	app := dep.decl.Intents.Apps[i]
+	if app.Count != nil && *app.Count == 0 {
+		return errors.New("the app has no copy")
 	}
 
-	for n, id := range slices.Sorted(maps.Keys(placed)) {
+	placed, err := dep.client.awaitPlacement(ctx, app)
+	if err != nil {
+		return err
+	}
+	for n, id := range placed {
 		if app.Volumes[t.volume].Shared && id != app.Name+"/0" {
 			continue
 		}

@@ -52,8 +52,9 @@ verify { command = ["sh", "-c", "grep -q order $STATE_DIR/rows"] }`
 		t.Errorf("want the proved backup %s and the last one, %s; the check has left %+v", proved, failed, left)
 	}
 
-	warning := "warning: backup " + failed + " has failed its proof; the last one that passed is --id " + proved
-	m.says(h, 0, warning, "backup", "restore", "db", "--yes")
+	verdict := "backup " + failed + " has failed its proof; the last one that passed is --id " + proved
+	m.says(h, 1, verdict+"; nothing was changed", "backup", "restore", "db", "--yes")
+	m.says(h, 0, "warning: "+verdict, "backup", "restore", "db", "--id", failed, "--yes")
 	if out := m.says(h, 0, "has its data", "backup", "restore", "db", "--id", proved, "--yes"); strings.Contains(out, "failed its proof") {
 		t.Errorf("the restore of the proved backup says\n%s", out)
 	}

@@ -34,6 +34,8 @@ type Error struct {
 	// Parted is set if a change was rejected because it would cut an app off from existing files. It lists the affected
 	// volumes. To apply the change anyway, repeat the request with part_volumes.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
+	// Risks is set if a change was rejected for risks. To make it anyway, repeat the request with their kinds in accept.
+	Risks []Risk `json:"risks,omitempty"`
 	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
 	Quorum *Quorum `json:"quorum,omitempty"`
 	// NeedsRoot is set with CodeDenied if no operator token allows the request, but root on a host may make it.

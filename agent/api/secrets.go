@@ -47,6 +47,11 @@ type SetSecretRequest struct {
 	Rollback bool   `json:"rollback,omitempty"` // the previous value becomes current again
 	To       int    `json:"to,omitempty"`       // the version to roll back to, instead of the previous one; needs Rollback
 
+	// Replace lets Generate replace the value of a secret that exists. Without it, the secret keeps its value.
+	Replace bool `json:"replace,omitempty"`
+	// Accept lists the kinds of risks that do not refuse the request.
+	Accept []RiskKind `json:"accept,omitempty"`
+
 	IfMissing bool `json:"if_missing,omitempty"` // an existing secret keeps its value
 	NoRollout bool `json:"no_rollout,omitempty"` // start no rollout; each app gets the new value when it is next applied
 }
@@ -55,7 +60,7 @@ type SetSecretRequest struct {
 type SetSecretResponse struct {
 	ApplyResponse
 	Version int  `json:"version"`        // the secret's current version
-	Kept    bool `json:"kept,omitempty"` // the value is unchanged: it was the same, or the secret existed and IfMissing was set
+	Kept    bool `json:"kept,omitempty"` // the value is unchanged: it was the same, or the request keeps an existing one
 }
 
 // SecretRolloutRequest is the body of POST /v1/secret-rollout. Each app that declares any of the secrets gets one new

@@ -230,9 +230,9 @@ type ApplyRequest struct {
 	Intents     intent.Intents `json:"intents"`
 	Set         string         `json:"set,omitempty"`
 	Prune       bool           `json:"prune,omitempty"`
-	PartVolumes bool           `json:"part_volumes,omitempty"` // apply the change even if it cuts an app off from a volume's existing files
+	PartVolumes bool           `json:"part_volumes,omitempty"` // accept the risks volume-files and prune-data, as --yes does
 	Take        bool           `json:"take,omitempty"`         // allow taking over declarations that were applied as part of another project
-	Keep        []string       `json:"keep,omitempty"`         // apps that Prune does not remove
+	Keep        []string       `json:"keep,omitempty"`         // apps of the set that are left out on purpose; Prune does not remove them
 	AwaitData   []string       `json:"await_data,omitempty"`   // apps to place but keep stopped until they are explicitly started
 	Lose        []string       `json:"lose,omitempty"`         // hosts whose loss to simulate; only for a plan
 	Drain       []string       `json:"drain,omitempty"`        // hosts whose drain to simulate; only for a plan
@@ -240,6 +240,8 @@ type ApplyRequest struct {
 	// Secrets has secret values, by name, to store together with the apps that use them. They become part of the same
 	// project as those apps.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
+	// Accept lists the kinds of risks that do not refuse the request.
+	Accept []RiskKind `json:"accept,omitempty"`
 }
 
 // ApplyResponse describes the committed changes.
@@ -255,26 +257,20 @@ type ApplyResponse struct {
 	Stage  string   `json:"stage,omitempty"`
 	// Data lists the data of the removed apps, as far as hosts reported it.
 	Data []topology.AppData `json:"data,omitempty"`
-	// Dangling warns about remaining apps that still refer to a removed app or port.
-	Dangling []string `json:"dangling,omitempty"`
-	// UnknownLabels warns about placement constraints that name a nonexistent label, host or app.
-	UnknownLabels []string `json:"unknown_labels,omitempty"`
-	// HostWarnings are about centrally declared host settings that have no effect, or that would forbid an existing mount.
-	HostWarnings []string `json:"host_warnings,omitempty"`
-	// BackupWarnings point out risks to data. Examples: the change removes an app's backup or mirror, a host lacks restic,
-	// or a backup password should be saved elsewhere.
+	// Risks lists the risks that the request has accepted, and the warnings.
+	Risks []Risk `json:"risks,omitempty"`
+
+	// These lists repeat the texts of some kinds of Risks. AddRisks fills them in, by the table of kinds.
+	Dangling       []string `json:"dangling,omitempty"`
+	UnknownLabels  []string `json:"unknown_labels,omitempty"`
+	HostWarnings   []string `json:"host_warnings,omitempty"`
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
-	// EarlierData names the copies that will start empty, although a host keeps earlier data under their name.
-	EarlierData []string `json:"earlier_data,omitempty"`
-	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
-	LinkWarnings []string `json:"link_warnings,omitempty"`
-	// WorkerWarnings point out secrets that may be sent to workers, which are less trusted hosts. Apps that explicitly opt
-	// in to running on workers cause no warning.
+	EarlierData    []string `json:"earlier_data,omitempty"`
+	LinkWarnings   []string `json:"link_warnings,omitempty"`
 	WorkerWarnings []string `json:"worker_warnings,omitempty"`
-	// UpdateWarnings point out disruptive updates: those that cause downtime, and those that resize a clustered app.
 	UpdateWarnings []string `json:"update_warnings,omitempty"`
-	// Unguarded warns if the change leaves the mesh without any alert webhook, or without any backup.
-	Unguarded []string `json:"unguarded,omitempty"`
+	Unguarded      []string `json:"unguarded,omitempty"`
+
 	// Ready gives the number of copies that stay ready during the update, for each app that may need a quorum.
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key can decrypt.
@@ -316,6 +312,8 @@ type RollbackRequest struct {
 	// PartVolumes allows the rollback even if it cuts the app off from a volume's existing files, as when the volume's path
 	// changes.
 	PartVolumes bool `json:"part_volumes,omitempty"`
+	// Accept lists the kinds of risks that do not refuse the request.
+	Accept []RiskKind `json:"accept,omitempty"`
 }
 
 // RollbackResponse describes a rollback. Changes lists the differences between the two
@@ -330,7 +328,7 @@ type RollbackResponse struct {
 	Earlier string `json:"earlier,omitempty"`
 
 	Parted []topology.PartedVolume `json:"parted,omitempty"` // the volumes whose files the app no longer sees
-	// SecretWarnings name the secrets that get another value, if the app writes data.
+	// SecretWarnings repeats the texts of the risks of the kind secret-change.
 	SecretWarnings []string `json:"secret_warnings,omitempty"`
 }
 

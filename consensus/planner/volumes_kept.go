@@ -78,11 +78,10 @@ func pickDataToRestore(candidates []topology.KeptData) topology.KeptData {
 	})
 }
 
-// LeftoverDataWarnings returns a warning for each copy of a new app that starts empty although a host keeps earlier data under
-// the copy's name.
-func LeftoverDataWarnings(s *state.State, obs state.Observations, decls intent.Intents) (warnings []string) {
+// KeptDataOfNewApps returns, for each copy of a new app, the best data that a host keeps under the copy's name.
+func KeptDataOfNewApps(s *state.State, obs state.Observations, apps []intent.App) (list []topology.KeptData) {
 	view := sync.OnceValue(func() *meshView { return newMeshView(s, obs) })
-	for _, spec := range decls.Apps {
+	for _, spec := range apps {
 		if _, exists := s.AppEntry(spec.Name); exists || !spec.KeepsData() {
 			continue
 		}
@@ -93,13 +92,15 @@ func LeftoverDataWarnings(s *state.State, obs state.Observations, decls intent.I
 			}
 		}
 		for _, n := range slices.Sorted(maps.Keys(byCopy)) {
-			k := pickDataToRestore(byCopy[n])
-			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app; "+
-				"only if you want that app back, to replace all data of %[1]s after the apply: %[4]s",
-				k.Copy, k.Host, formatDataSizeAndAge(k, obs.Now), k.RestoreCommand()))
+			list = append(list, pickDataToRestore(byCopy[n]))
 		}
 	}
-	return warnings
+	return list
+}
+
+// DescribeEmptyStart describes the start of a new copy without the data that a host keeps under its name.
+func DescribeEmptyStart(k topology.KeptData, now time.Time) string {
+	return fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app", k.Copy, k.Host, formatDataSizeAndAge(k, now))
 }
 
 // formatDataSizeAndAge formats the size of a leftover data directory, and its age if that is known.

@@ -94,6 +94,7 @@ func (ed *appEditor) storeApps(c PutIntents) *topology.Rejected {
 	for _, spec := range c.Intents.Apps {
 		named[spec.Name] = true
 		ed.putApp(spec, c)
+		ed.acceptRisks(spec.Name, c.Accepted[spec.Name])
 	}
 
 	if c.Prune {
@@ -115,6 +116,18 @@ func (ed *appEditor) storeApps(c PutIntents) *topology.Rejected {
 	}
 	ed.stopUntilDataCopied(c.AwaitData)
 	return nil
+}
+
+// acceptRisks adds kinds to the accepted risks of an app that exists.
+func (ed *appEditor) acceptRisks(name string, kinds []topology.RiskKind) {
+	if len(kinds) == 0 {
+		return
+	}
+	app, _ := ed.state.App(name)
+	if all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(app.Accepted, kinds)))); len(all) > len(app.Accepted) {
+		app.Accepted = all
+		ed.tx.setApp(app)
+	}
 }
 
 // recordPrunedServices notes which Compose services an apply has just deleted. It adds their names to the latest history

@@ -139,6 +139,9 @@ type PutIntents struct {
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
+	// Accepted adds to App.Accepted of the apps that it names.
+	Accepted map[string][]topology.RiskKind `json:"accepted,omitempty"`
+
 	Live *LiveStep `json:"live,omitempty"` // set if a live program made this change, not a user
 }
 

@@ -47,6 +47,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
 		"state.Command.StageRestore", "state.Restore.Part", "state.stateSnapshot.StagedRestore",
 	}},
+	{Level: WriterLevel, Name: "the stored acceptance of a risk", Fields: []string{"state.PutIntents.Accepted", "state.App.Accepted"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -31,23 +30,17 @@ func BlockedByWorkerPolicy(s *State, app, host string) bool {
 	return ok && h.Worker && e.BarredFromWorkers(s)
 }
 
-// WorkerWarnings warns about changed apps whose secrets could end up on a worker, a less trusted host. Apps whose placement
-// rules explicitly allow or forbid workers get no warning.
-func WorkerWarnings(s *State, obs Observations, intents intent.Intents, changes []intent.Change) (out []string) {
-	for _, spec := range intents.Apps {
-		changed := func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == spec.Name }
-		if len(spec.Secrets) == 0 || s.boundaries.Workers == topology.BoundaryOptIn || !slices.ContainsFunc(changes, changed) {
-			continue
-		}
-		e := newAppEntry(App{Spec: spec}, nil)
-		for h := range radix.Values(s.hosts) {
-			if h.Worker && !e.optsInOrOutOfWorkerHosts() && e.FirstUnmetConstraint(obs.Hosts[h.Name].Labels) == "" {
-				out = append(out,
-					fmt.Sprintf(`app %s may be placed on worker %s, whose root can then read its secrets; in its place block, allow that with workers = true, `+
-						`or forbid it with require = ["worker != 'true'"]; for all apps: ganglion mesh set workers=opt-in`, spec.Name, h.Name))
-				break
-			}
+// WorkerThatMayGetSecrets returns a worker, a less trusted host, on which the secrets of an app could end up, or "". An app
+// whose placement rules explicitly allow or forbid workers has none.
+func WorkerThatMayGetSecrets(s *State, obs Observations, spec intent.App) string {
+	if len(spec.Secrets) == 0 || s.boundaries.Workers == topology.BoundaryOptIn {
+		return ""
+	}
+	e := newAppEntry(App{Spec: spec}, nil)
+	for h := range radix.Values(s.hosts) {
+		if h.Worker && !e.optsInOrOutOfWorkerHosts() && e.FirstUnmetConstraint(obs.Hosts[h.Name].Labels) == "" {
+			return h.Name
 		}
 	}
-	return out
+	return ""
 }

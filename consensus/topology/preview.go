@@ -3,6 +3,7 @@ package topology
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -48,9 +49,23 @@ type Preview struct {
 	Packages []PackageChange `json:"packages,omitempty"`
 	// Ready gives the number of copies that stay ready during the update, for each app that may need a quorum.
 	Ready []ReadyLeft `json:"ready,omitempty"`
-	// Warnings are likely mistakes in the declarations, one line each.
+	// Risks lists the risks of the apply. It would be refused for those that have Refused set.
+	Risks []Risk `json:"risks,omitempty"`
+	// Warnings are the texts of Risks, and notes on the plan itself, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
 	Err      *Rejected `json:"-"` // set if the declarations, or a host to lose or drain, would be rejected
+}
+
+// SetRisks replaces the risks of the preview, and their texts among its warnings.
+func (p *Preview) SetRisks(risks []Risk) {
+	p.Warnings = slices.DeleteFunc(p.Warnings, func(line string) bool {
+		return slices.ContainsFunc(p.Risks, func(r Risk) bool { return r.Text == line })
+	})
+	var texts []string
+	for _, r := range risks {
+		texts = append(texts, r.Text)
+	}
+	p.Risks, p.Warnings = risks, append(texts, p.Warnings...)
 }
 
 // ReadyLeft says how many of an app's copies stay available at the worst moment of an update. Temporary extra copies are not

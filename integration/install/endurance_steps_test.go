@@ -41,7 +41,7 @@ func (e *endurance) steps() []enduranceStep {
 			ganglion delete set$ROUND --yes
 			ganglion secret delete $name --yes`)},
 		{"scale", e.scripted("ganglion scale web 5 --timeout 5m; ganglion scale web 3 --timeout 5m")},
-		{"new secret", e.scripted("ganglion secret generate db-password --yes")},
+		{"new secret", e.scripted("ganglion secret generate db-password --replace")},
 		{"host block", e.scripted(`printf 'host "%s" {\nlabels = { round = "%s" }\nhost_paths = ["/srv/%s"]\n}\n' ` + e.hosts[2].Name + ` $ROUND $ROUND >last.hcl
 			ganglion apply last.hcl --set last --timeout 5m`)},
 		{"move", e.moveOn},

@@ -84,7 +84,7 @@ func openMigration(t *testing.T) *migration {
 	}
 	f.form()
 
-	answers := map[string]string{"Value of shop-api-token": strings.Repeat(shopToken+"\r", 2), "Start without those files?": "n\r"}
+	answers := map[string]string{"Value of shop-api-token": strings.Repeat(shopToken+"\r", 2), "Go on anyway?": "n\r"}
 	return &migration{fleet: f, office: &office{shop: f.shop, laptop: f.admin, answers: answers}}
 }
 

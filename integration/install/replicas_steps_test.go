@@ -90,7 +90,7 @@ func (r *replicas) cutOff() {
 
 func (r *replicas) newPassword() {
 	old := strings.TrimSpace(r.ganglion("exec", "web", "--", "printenv", "PGPASSWORD"))
-	r.ganglion("secret", "generate", "db-password")
+	r.ganglion("secret", "generate", "db-password", "--replace")
 	r.refused("app", old)
 }
 

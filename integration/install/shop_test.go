@@ -52,7 +52,7 @@ func TestExampleShopKeepsConfirmedOrdersThroughItsLifecycle(t *testing.T) {
 		{"slow migration", s.slowMigration},
 		{"failing migration and rollback", s.failingMigration},
 		{"new nginx.conf", s.newProxy},
-		{"new password", func() { s.ganglion("secret", "generate", "db-password") }},
+		{"new password", func() { s.ganglion("secret", "generate", "db-password", "--replace") }},
 		{"move", s.moveDatabase},
 		{"host off", s.hostOff},
 		{"power cut", s.powerCut},

@@ -46,7 +46,7 @@ var recipes = []recipe{
 	{
 		app: "postgresql", packages: "postgresql", dump: "pg_dump", setup: `ganglion secret generate postgresql-password`, answer: pgLogin + psql + `'select 1'`,
 		write: pgLogin + psql + `'create table kept as select 42'`, read: `ganglion exec postgresql -- psql -At -c 'table kept' app | grep -qx 42`,
-		rotate: pgLogin + `ganglion secret generate postgresql-password; ` + psql + `'select 1' 2>&1 | grep -q 'password authentication failed'`,
+		rotate: pgLogin + `ganglion secret generate postgresql-password --replace; ` + psql + `'select 1' 2>&1 | grep -q 'password authentication failed'`,
 		reload: hangUp, reloaded: `grep -q 'reloading configuration files' $LOG`,
 	},
 	{

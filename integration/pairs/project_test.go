@@ -107,9 +107,10 @@ func (h *history) handOn() {
 
 // rollBackProject expects all or nothing, because no service is pruned that a rollback could miss.
 func (h *history) rollBackProject(by user, agrees bool) error {
-	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees}}
+	accept, flag := meantRisks()
+	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees, Accept: accept}}
 	return h.doAndJudge(request{
-		line: "rollback " + project + flagIf(agrees, "--yes"), route: projectRoute + "rollback", body: req, by: by, ending: atCommit,
+		line: "rollback " + project + flagIf(agrees, "--yes") + flag, route: projectRoute + "rollback", body: req, by: by, ending: atCommit,
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
 			return waitOfSet(c.RollbackSet(ctx, project, req))
 		},

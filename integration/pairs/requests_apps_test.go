@@ -59,11 +59,23 @@ func (h *history) apply(s shape) error {
 	return h.do(r).err
 }
 
+// meantRisks are the risks that the requests of a history have on purpose. The loss of a volume's files is not among them.
+func meantRisks() (kinds []api.RiskKind, flag string) {
+	kinds = []api.RiskKind{api.RiskSecretChange, api.RiskKeptData, api.RiskHostFiles, api.RiskWorkerSecrets, api.RiskBackupEnds, api.RiskOtherProject}
+	var risks []api.Risk
+	for _, kind := range kinds {
+		risks = append(risks, api.Risk{Kind: kind})
+	}
+	return kinds, " " + api.AcceptFlag(risks...)
+}
+
 // applyRequest has no command for values of secrets, which only a Compose file holds. It has no route for an image, which a
 // client has to push.
 func (h *history) applyRequest(d client.Declaration) request {
+	accept, flag := meantRisks()
+	d.Accept = accept
 	r := request{
-		line: "apply", noCommand: d.Secrets != nil, ending: atCommit,
+		line: "apply" + flag, noCommand: d.Secrets != nil, ending: atCommit,
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return waitOf(c.Apply(ctx, d)) },
 	}
 	if !r.noCommand {
@@ -72,7 +84,7 @@ func (h *history) applyRequest(d client.Declaration) request {
 		r.file = h.writeFile("apps.hcl", text)
 	}
 	if !slices.ContainsFunc(d.Intents.Apps, func(a intent.App) bool { return a.Run.Image != "" }) {
-		r.route, r.body = "POST /v1/apply", api.ApplyRequest{Intents: d.Intents, Set: d.Set, Prune: d.Prune, PartVolumes: d.PartVolumes, Secrets: d.Secrets}
+		r.route, r.body = "POST /v1/apply", api.ApplyRequest{Intents: d.Intents, Set: d.Set, Prune: d.Prune, PartVolumes: d.PartVolumes, Secrets: d.Secrets, Accept: accept}
 	}
 	return r
 }
@@ -81,9 +93,10 @@ func (h *history) rollBack(app string) error { return h.rollBackTo(app, "") }
 
 func (h *history) rollBackTo(app, version string) error {
 	h.deploys = append(h.deploys, time.Now())
-	req := api.RollbackRequest{To: version}
+	accept, flag := meantRisks()
+	req := api.RollbackRequest{To: version, Accept: accept}
 	return h.do(request{
-		line: "rollback " + app + flagIf(version != "", "--to "+version), route: appRoute(app, "rollback"), body: req, ending: atCommit,
+		line: "rollback " + app + flagIf(version != "", "--to "+version) + flag, route: appRoute(app, "rollback"), body: req, ending: atCommit,
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
 			return waitOf(c.Rollback(ctx, app, req))
 		},

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
@@ -12,20 +13,8 @@ import (
 
 // BackupWarnings returns warnings about the backups and backup targets in the given declarations, one line each.
 func BackupWarnings(in intent.Intents, st *state.State, obs state.Observations) (out []string) {
-	for _, app := range in.Apps {
-		old, _ := st.App(app.Name)
-		out = append(out, ProtectionWarnings(old.Spec, app)...)
-	}
 	for _, t := range in.BackupTargets {
 		old, had := st.BackupTarget(t.Name)
-		switch oldMeshBackup := old.Spec.Mesh; {
-		case oldMeshBackup == nil:
-		case t.Mesh == nil:
-			out = append(out, "backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")
-		case !spec.KeepCovers(t.Mesh.Keep, oldMeshBackup.Keep):
-			out = append(out, shorterRetentionWarning("the mesh", t.Name))
-		}
-
 		moved := !had || old.Spec.Repository != t.Repository
 		if moved {
 			out = append(out, savePasswordElsewhereWarning(t))
@@ -56,24 +45,45 @@ func BackupWarnings(in intent.Intents, st *state.State, obs state.Observations) 
 	return out
 }
 
-// ProtectionWarnings returns warnings if a changed declaration removes an app's mirror or backup, or keeps fewer backups.
-func ProtectionWarnings(was, next intent.App) (out []string) {
+// meshBackupRisks returns the risks of declarations that end the backup of the mesh on a target, or keep fewer backups of it.
+func meshBackupRisks(in intent.Intents, st *state.State) (risks []api.Risk) {
+	for _, t := range in.BackupTargets {
+		old, _ := st.BackupTarget(t.Name)
+		switch before := old.Spec.Mesh; {
+		case before == nil:
+		case t.Mesh == nil:
+			risks = append(risks, api.NewRisks(api.RiskBackupEnds, "",
+				"backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")...)
+		case !spec.KeepCovers(t.Mesh.Keep, before.Keep):
+			risks = append(risks, api.NewRisks(api.RiskShorterKeep, "", shorterRetentionText("the mesh", t.Name))...)
+		}
+	}
+	return risks
+}
+
+// ProtectionRisks returns the risks of a changed declaration that removes an app's mirror or backup, or keeps fewer backups.
+// An app that loses all its volumes has nothing left to protect, and the risk volume-files covers its files.
+func ProtectionRisks(was, next intent.App) (risks []api.Risk) {
+	if !next.KeepsData() {
+		return nil
+	}
 	_, hadMirror := was.Mirror()
 	if _, hasMirror := next.Mirror(); hadMirror && !hasMirror {
-		out = append(out, was.Name+" loses its mirror: no other host will have its data ready to run")
+		risks = api.NewRisks(api.RiskBackupEnds, was.Name, was.Name+" loses its mirror: no other host will have its data ready to run")
 	}
 	before, had := was.Backup()
 	switch b, has := next.Backup(); {
 	case !had:
 	case !has:
-		out = append(out, fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))
+		risks = append(risks, api.NewRisks(api.RiskBackupEnds, was.Name,
+			fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))...)
 	case b.To == before.To && !spec.KeepCovers(b.Keep, before.Keep):
-		out = append(out, shorterRetentionWarning(was.Name, b.To))
+		risks = append(risks, api.NewRisks(api.RiskShorterKeep, was.Name, shorterRetentionText(was.Name, b.To))...)
 	}
-	return out
+	return risks
 }
 
-func shorterRetentionWarning(subject, target string) string {
+func shorterRetentionText(subject, target string) string {
 	return fmt.Sprintf("%s gets a shorter keep: the next check of %s removes the backups that it does not cover, for good", subject, target)
 }
 

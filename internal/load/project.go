@@ -74,6 +74,8 @@ type Project struct {
 	// Inactive lists the project's deployed apps whose Compose profile is now off. Dropped lists those whose service was
 	// removed from the Compose files.
 	Inactive, Dropped []string
+	// Lost lists the settings of deployed apps that lose their value, because a variable is not set.
+	Lost []compose.LostValue
 	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
 }
@@ -172,6 +174,7 @@ func (s *composeSource) compareWithMesh(deployed []compose.DeployedApp, result c
 			p.Dropped = append(p.Dropped, d.Spec.Name)
 		}
 	}
+	p.Lost = compose.FindLostValues(s.model, deployed, result.Intents.Apps)
 	p.Added = len(result.Intents.Apps) - p.Stays
 	return p
 }

@@ -6,13 +6,12 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
-	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // admittedRequest is the result of the part that plan and apply share, for a request that passed it.
@@ -22,14 +21,14 @@ type admittedRequest struct {
 	put state.PutIntents
 	// uncompared has a warning for each secret value that the caller may not compare with the stored one.
 	uncompared []string
-	// awaitData lists the apps into which the caller is about to copy data.
-	awaitData []string
 	// hidden lists the new volumes that would hide files of hosts.
 	hidden []topology.HiddenFiles
 	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
 	withNewHostSettings *state.State
 	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
 	waited bool
+	// redeclares is set if the apps come from the state, and not from the caller.
+	redeclares bool
 	// adminOnlyErr is set if part of the request needs administrator rights that the caller lacks. A read-only caller, who
 	// can only make a dry run, sees it as a warning instead of an error.
 	adminOnlyErr error
@@ -42,7 +41,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	if err != nil {
 		return a, err
 	}
-	if err := cmp.Or(tx.caller.CheckDeclarations(st, req, intents), checkProjectTakeover(st, req),
+	if err := cmp.Or(api.CheckAccept(req.Accept), tx.caller.CheckDeclarations(st, req, intents), checkProjectTakeover(st, req),
 		CheckPortAndAddressConflicts(st, ctl.pool.Members, intents)); err != nil {
 		return a, err
 	}
@@ -69,14 +68,14 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 		return a, tx.caller.OutOfScope("apply the value of secret " + clip.Text(name))
 	}
 
-	a.awaitData, a.withNewHostSettings = req.AwaitData, stateWithNewHostSettings(st, req, intents)
+	a.withNewHostSettings = stateWithNewHostSettings(st, req, intents)
 	if a.waited, err = ctl.checkMounts(ctx, tx, st, a.withNewHostSettings, intents); err != nil {
 		return a, err
 	}
 	hidden, asked := ctl.inspectForNewApps(ctx, tx.caller, st, intents.Apps)
 	a.hidden, a.waited = hidden, a.waited || asked
 
-	a.put = state.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune, Keep: req.Keep}
+	a.put = state.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune, Keep: req.Keep, AwaitData: req.AwaitData}
 	if a.put.Far, err = admit.Far(intents); err != nil {
 		return a, err
 	}
@@ -84,42 +83,11 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	return a, err
 }
 
-// warnings returns a response that has only the warnings about the request. The planner adds those about worker hosts.
-func (a admittedRequest) warnings(caller rights.Caller, st *state.State, obs state.Observations) (w api.ApplyResponse, err error) {
-	intents, obs := a.put.Intents, state.AssumeSettingsApplied(a.withNewHostSettings, obs)
-	w.HostWarnings = append(hostWarnings(caller, intents, a.withNewHostSettings, obs), repairWarnings(intents, st, obs)...)
-	if a.adminOnlyErr != nil {
-		w.HostWarnings = append(w.HostWarnings, a.adminOnlyErr.Error())
-	}
-
-	empty := slices.DeleteFunc(slices.Clone(intents.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
-	w.EarlierData = planner.LeftoverDataWarnings(st, obs, intent.Intents{Apps: empty})
-	for _, h := range a.hidden {
-		if !slices.Contains(a.awaitData, h.App) {
-			w.EarlierData = append(w.EarlierData, h.String())
-		}
-	}
-	w.BackupWarnings = admit.BackupWarnings(intents, st, obs)
-	w.LinkWarnings = admit.LinkWarnings(intents, st)
-	w.UpdateWarnings = append(planner.MemberWarnings(st, intents), planner.UpdateDowntimeWarnings(st, intents)...)
-
-	if obs.Settled { // until all hosts have reported, some labels are not known
-		w.UnknownLabels = admit.UnknownLabels(intents, obs)
-	}
-	w.UnknownLabels = append(w.UnknownLabels, admit.UnknownPlaces(intents, st)...)
+// lint returns the findings about the reflexes of the request.
+func (a admittedRequest) lint(st *state.State) ([]reflexes.Finding, error) {
 	var hosts []string
 	for h := range st.EachHost() {
 		hosts = append(hosts, h.Name)
 	}
-	w.Warnings, err = admit.WarningsOnHosts(intents, st.DeclarationsInSet(""), hosts)
-	return w, err
-}
-
-// warningLines flattens the warnings of a response into text lines for a plan.
-func warningLines(w api.ApplyResponse) []string {
-	lines := slices.Concat(w.HostWarnings, w.EarlierData, w.UnknownLabels, w.BackupWarnings, w.LinkWarnings, w.UpdateWarnings)
-	for _, finding := range w.Warnings {
-		lines = append(lines, admit.WarningText(finding))
-	}
-	return lines
+	return admit.WarningsOnHosts(a.put.Intents, st.DeclarationsInSet(""), hosts)
 }

@@ -35,7 +35,7 @@ func deleteDeclaration(ctx context.Context, tx *transaction, kind, name string, 
 	}
 	resp, err := tx.change(ctx, cmd)
 	resp.Changes = []intent.Change{{Op: intent.OpRemove, Kind: kind, Name: name}}
-	resp.Unguarded = state.WarnIfAlertsOrBackupsEnd(before, resp.Changes)
+	resp.AddRisks(api.NewRisks(api.RiskUnguarded, "", state.WarnIfAlertsOrBackupsEnd(before, resp.Changes)...)...)
 	return resp, err
 }
 
@@ -52,7 +52,8 @@ func (ctl *Control) deleteApp(ctx context.Context, tx *transaction, name string)
 	resp := api.ApplyResponse{Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeApp, Name: name}}}
 	resp.Data = ctl.dataOfRemovedApps(before, resp.Changes)
 	res, err := tx.commit(ctx, state.Command{DeleteApp: &state.DeleteApp{Name: name}})
-	resp.Revision, resp.Dangling = res.Revision, newlyBrokenDependencies(before, tx.latest())
+	resp.Revision = res.Revision
+	resp.AddRisks(newlyBrokenDependencies(before, tx.latest())...)
 	return resp, err
 }
 
@@ -95,7 +96,7 @@ func (ctl *Control) rollOutSecrets(ctx context.Context, tx *transaction, req api
 	if why != nil {
 		return api.ApplyResponse{}, mesh.Rejection(why)
 	}
-	return ctl.declare(ctx, tx, st, api.ApplyRequest{Intents: in})
+	return ctl.redeclare(ctx, tx, st, in)
 }
 
 // scale declares an app again, unchanged except for its count of copies.
@@ -119,7 +120,7 @@ func (ctl *Control) scale(ctx context.Context, tx *transaction, req Named[api.Sc
 
 	spec := app.Spec
 	spec.Count = &req.Body.Count
-	return ctl.declare(ctx, tx, state, api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{spec}}})
+	return ctl.redeclare(ctx, tx, state, intent.Intents{Apps: []intent.App{spec}})
 }
 
 // IntentsQuery selects declarations. The zero value selects all.

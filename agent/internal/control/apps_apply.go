@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
@@ -25,15 +26,21 @@ func (ctl *Control) apply(ctx context.Context, tx *transaction, req api.ApplyReq
 		return api.ApplyResponse{}, err
 	}
 	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
-	return ctl.declare(ctx, tx, st, req)
-}
-
-// declare checks an apply request, compares it with st and commits the changes. st must come from the transaction.
-func (ctl *Control) declare(ctx context.Context, tx *transaction, st *state.State, req api.ApplyRequest) (api.ApplyResponse, error) {
 	admitted, err := ctl.admit(ctx, tx, st, req)
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
+	return ctl.commitAdmitted(ctx, tx, st, req, admitted)
+}
+
+// redeclare commits stored apps again, with another count or other versions of secrets. st must come from the transaction.
+func (ctl *Control) redeclare(ctx context.Context, tx *transaction, st *state.State, intents intent.Intents) (api.ApplyResponse, error) {
+	req := api.ApplyRequest{Intents: intents}
+	admitted, err := ctl.admit(ctx, tx, st, req)
+	if err != nil {
+		return api.ApplyResponse{}, err
+	}
+	admitted.redeclares = true
 	return ctl.commitAdmitted(ctx, tx, st, req, admitted)
 }
 
@@ -49,23 +56,27 @@ func (ctl *Control) commitAdmitted(
 		admitted.put.Intents = admitted.put.WithSecretVersionsPinned(st)
 	}
 	put, intents := admitted.put, admitted.put.Intents
-	put.AwaitData, put.Expect, put.At = req.AwaitData, map[string]uint64{}, time.Now().Unix()
+	put.Expect, put.At = map[string]uint64{}, time.Now().Unix()
 
 	if why := state.CheckDependencies(st, put); why != nil {
 		return api.ApplyResponse{}, mesh.Rejection(why)
 	}
 	changes := append([]intent.Change{}, state.Changes(st, put)...)
 
-	obs := tx.observe(st)
-	resp, err := admitted.warnings(tx.caller, st, obs)
+	findings, err := admitted.lint(st)
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
-	obs = state.AssumeSettingsApplied(admitted.withNewHostSettings, obs)
-	resp.Revision, resp.Changes, resp.Versions = st.Revision(), changes, map[string]string{}
-	resp.Unguarded = state.WarnIfAlertsOrBackupsEnd(st, changes)
-	resp.Ready = planner.EstimateUpdateAvailability(st, obs, state.WhatIf{Put: &put})
-	resp.WorkerWarnings = state.WorkerWarnings(st, obs, intents, changes)
+	obs, removed := tx.observe(st), ctl.dataOfRemovedApps(st, changes)
+	risks := risksOf(tx.caller, st, obs, req, admitted, removed)
+	if admitted.redeclares { // the apps have their lasting risks already, and their secrets change only if the request names them
+		risks = slices.DeleteFunc(risks, func(r api.Risk) bool { return api.RuleOf(r.Kind).Lasting || r.Kind == api.RiskSecretRollout })
+	}
+	put.Accepted = lastingAcceptances(st, risks, req.Accept)
+
+	resp := api.ApplyResponse{Revision: st.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: findings}
+	resp.AddRisks(risks...)
+	resp.Ready = planner.EstimateUpdateAvailability(st, state.AssumeSettingsApplied(admitted.withNewHostSettings, obs), state.WhatIf{Put: &put})
 	for _, app := range intents.Apps {
 		resp.Versions[app.Name] = st.VersionOf(app)
 	}
@@ -80,20 +91,20 @@ func (ctl *Control) commitAdmitted(
 	// another project, or retry a halted rollout.
 	if _, res := st.Apply(st.Revision()+1, cmd); res.Err == nil && !res.Changed {
 		return resp, nil
-	} else if res.Err == nil {
+	} else if res.Err == nil { // otherwise the commit reports the error, which no accepted risk would cure
 		resp.Parted = planner.VolumesDetachedByApply(st, intents)
-	}
-	if parted := resp.Parted; len(parted) > 0 && !req.PartVolumes {
-		return api.ApplyResponse{}, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "apply: " + parted[0].String() + "; to go on anyway, see ganglion plan and say --yes"}
+		if err := refusal("apply", risks, resp.Parted); err != nil {
+			return api.ApplyResponse{}, err
+		}
 	}
 
 	res, err := tx.commit(ctx, cmd)
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
-	resp.Revision, resp.Data = res.Revision, ctl.dataOfRemovedApps(st, changes)
+	resp.Revision, resp.Data = res.Revision, removed
 	addStagedRules(tx.latest(), res.Revision, &resp)
-	resp.Dangling = newlyBrokenDependencies(st, tx.latest())
+	resp.AddRisks(newlyBrokenDependencies(st, tx.latest())...)
 	return resp, nil
 }
 
@@ -108,11 +119,11 @@ func addStagedRules(state *state.State, index uint64, resp *api.ApplyResponse) {
 }
 
 // newlyBrokenDependencies describes the references between apps that a change has just broken, by removing an app or a port.
-func newlyBrokenDependencies(before, after *state.State) (out []string) {
+func newlyBrokenDependencies(before, after *state.State) (out []api.Risk) {
 	for _, a := range after.Apps() {
 		for _, line := range state.MissingDependencyWarnings(after, a.Spec) {
 			if !slices.Contains(state.MissingDependencyWarnings(before, a.Spec), line) {
-				out = append(out, line)
+				out = append(out, api.NewRisks(api.RiskDangling, "", line)...)
 			}
 		}
 	}
@@ -157,8 +168,12 @@ func (ctl *Control) preview(
 	}
 	preview.Data, preview.Left = ctl.dataOfRemovedApps(st, preview.Changes), ctl.dataLeftByPlan(st, preview, req.Lose)
 	preview.Hidden = admitted.hidden
-	warnings, err := admitted.warnings(caller, st, obs)
-	preview.Warnings = slices.Concat(preview.Warnings, admitted.uncompared, warningLines(warnings), state.WarnIfAlertsOrBackupsEnd(st, preview.Changes))
+	preview.Warnings = append(preview.Warnings, admitted.uncompared...)
+	preview.SetRisks(risksOf(caller, st, obs, req, admitted, preview.Data))
+	findings, err := admitted.lint(st)
+	for _, finding := range findings {
+		preview.Warnings = append(preview.Warnings, admit.WarningText(finding))
+	}
 	preview.Warnings = append(preview.Warnings, ctl.trialWarnings(ctx, st, admitted.put.Intents)...)
 	for _, p := range st.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {

@@ -3,15 +3,12 @@ package control
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
@@ -59,7 +56,7 @@ func versionHistory(app state.App) []api.AppVersion {
 // names a version, because a second rollback would remove the good version.
 func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api.RollbackRequest]) (api.RollbackResponse, error) {
 	st, err := tx.read(ctx)
-	if err != nil {
+	if err = cmp.Or(err, api.CheckAccept(req.Body.Accept)); err != nil {
 		return api.RollbackResponse{}, err
 	}
 
@@ -88,15 +85,19 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 	if kept {
 		out.Parted = planner.VolumesDetachedBySpec(before, spec.WithVolumesOf(before.Spec, target))
 	}
-	if len(out.Parted) > 0 && !req.Body.PartVolumes {
-		return api.RollbackResponse{}, rollbackPartsVolumes(out.Parted)
-	}
 
 	cmd := state.Rollback{App: name, To: req.Body.To, At: time.Now().Unix()}
 	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
 	// means. The state machine also does not know the default of a scheduled job.
 	if tx.caller.Rights().Scoped() || version != before.DefaultRollbackVersion() {
 		cmd.To = version
+	}
+	if next, res := st.Apply(st.Revision()+1, state.Command{Rollback: &cmd}); res.Err == nil { // otherwise the commit reports the error
+		after, _ := next.App(name)
+		addRollbackRisks(&out, before.Spec, after.Spec, req.Body)
+	}
+	if err := refusal("roll back", out.Risks, out.Parted); err != nil {
+		return api.RollbackResponse{}, err
 	}
 	res, err := tx.commit(ctx, state.Command{Rollback: &cmd})
 	if err != nil {
@@ -105,31 +106,22 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 
 	out.Revision = res.Revision
 	if app, ok := tx.latest().App(name); ok {
-		out.SecretWarnings = secretRollbackWarnings(before.Spec, app.Spec)
-		out.Versions[name], out.BackupWarnings = app.Version, admit.ProtectionWarnings(before.Spec, app.Spec)
+		out.Versions[name] = app.Version
 		out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
 	}
 	return out, nil
 }
 
-// secretRollbackWarnings returns a warning for each secret that gets another value when an app that writes data goes from
-// one declaration back to another. A database reads its password from a variable only at its first start.
-func secretRollbackWarnings(present, earlier intent.App) (lines []string) {
-	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
-		from, to := present.Secrets[name], earlier.Secrets[name]
-		if spec.WritesData(present) && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
-			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
-				"to keep that, apply the earlier files with the present value instead",
-				name, from.Version, to.Version, present.Name))
-		}
+// addRollbackRisks adds the risks of taking an app back to a response that has its parted volumes.
+func addRollbackRisks(out *api.RollbackResponse, present, earlier intent.App, req api.RollbackRequest) {
+	var risks []api.Risk
+	for _, p := range out.Parted {
+		risks = append(risks, api.NewRisks(api.RiskVolumeFiles, p.App, p.DescribeHiddenFiles()+"; the files stay on their hosts")...)
 	}
-	return lines
-}
-
-// rollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
-func rollbackPartsVolumes(parted []topology.PartedVolume) error {
-	return &api.Error{
-		Code: api.CodeRejected, Parted: parted,
-		Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes",
+	out.AddRisks(api.Accepting(append(risks, admit.RollbackRisks(present, earlier)...), req.Accept, req.PartVolumes)...)
+	for _, r := range out.Risks {
+		if r.Kind == api.RiskSecretChange {
+			out.SecretWarnings = append(out.SecretWarnings, r.Text)
+		}
 	}
 }

@@ -251,7 +251,6 @@ func (ctl *Control) planProgram(ctx context.Context, tx *transaction, req api.Li
 			return api.LivePlan{}, err
 		}
 		end = planner.SimulateChanges(st, obs, scenario)
-		end.Warnings = append(end.Warnings, planner.LeftoverDataWarnings(st, obs, scenario.Put.Intents)...)
 	}
 	if end.Err != nil {
 		return api.LivePlan{}, mesh.Rejection(end.Err)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -69,7 +71,8 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 
 	old, exists := state.SecretsOf(st).Get(name)
 	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: st.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
-	if v, _ := old.Value(old.Current); exists && req.Body.IfMissing && v.Key != "" {
+	current, _ := old.Value(old.Current)
+	if keeps := req.Body.IfMissing || req.Body.Generate && !req.Body.Replace; exists && keeps && current.Key != "" {
 		resp.Version, resp.Kept = old.Current, true
 		return resp, nil
 	}
@@ -87,6 +90,13 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 		return resp, nil
 	}
 
+	if len(req.Body.Value) > 0 && value.Version != old.Current && current.Generated && ctl.cfg.Vault.Readable(current) {
+		resp.AddRisks(api.Accepting(generatedSecretRisks(st, name), req.Body.Accept, false)...)
+	}
+	if err := api.Refusal("set secret "+name, resp.Risks); err != nil {
+		return api.SetSecretResponse{}, err
+	}
+
 	res, err := tx.commit(ctx, state.Command{PutSecret: &cmd})
 	if err != nil {
 		return api.SetSecretResponse{}, err
@@ -96,12 +106,26 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 	}
 	resp.Changes = append(resp.Changes, cmd.Changes(st)...)
 	if value.Version != old.Current && !req.Body.Rollback {
-		resp.BackupWarnings = admit.PasswordWarnings(st, name)
+		resp.AddRisks(api.NewRisks(api.RiskBackupSetup, "", admit.PasswordWarnings(st, name)...)...)
 	}
 	for app, version := range cmd.Apps {
 		resp.Versions[app] = version
 	}
 	return resp, nil
+}
+
+// generatedSecretRisks returns the risk of replacing a generated value that apps use. Nobody has seen that value, so nobody
+// could type it in again.
+func generatedSecretRisks(st *state.State, name string) []api.Risk {
+	var users []string
+	for _, use := range state.SecretUses(st)[name] {
+		users = append(users, use.App)
+	}
+	if len(users) == 0 {
+		return nil
+	}
+	return api.NewRisks(api.RiskGeneratedSecret, "", name+" was generated and is used by "+state.Clip(strings.Join(slices.Compact(users), ", "))+
+		"; a database keeps its old password, and encrypted data needs its old key")
 }
 
 // checkSecretRequest validates a request to set a secret. No error quotes the value.
@@ -114,8 +138,10 @@ func checkSecretRequest(name string, req api.SetSecretRequest) error {
 		return api.Errorf(api.CodeInvalid, `set secret %s: want exactly one of "value", "generate" and "rollback"; a value is not empty`, name)
 	case len(req.Value) > state.MaxSecretBytes:
 		return api.Errorf(api.CodeInvalid, "set secret %s: the value has %d bytes, the limit is %d", name, len(req.Value), state.MaxSecretBytes)
+	case req.Replace && (!req.Generate || req.IfMissing):
+		return api.Errorf(api.CodeInvalid, `set secret %s: "replace" needs "generate", and excludes "if_missing"`, name)
 	}
-	return nil
+	return api.CheckAccept(req.Accept)
 }
 
 // nextSecretValue returns the value that a request makes current.

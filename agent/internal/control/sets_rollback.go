@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -49,10 +50,18 @@ func (ctl *Control) rollbackSet(ctx context.Context, tx *transaction, req Named[
 			return &answer.Revision, err
 		}))
 	}
+	// An app that is refused for risks does not end the steps, so that one refusal names the risks of all apps.
+	var refused api.Error
 	for i := range resp.Apps {
 		app := &resp.Apps[i]
 		steps = append(steps, setStep(api.BatchRollback, app.App, func(tx *transaction) (*uint64, error) {
 			answer, err := callInBatch(ctx, ctl, tx, string(api.BatchRollback), Rollback, Named[api.RollbackRequest]{app.App, req.Body.RollbackRequest}, nil)
+			if e, ok := errors.AsType[*api.Error](err); ok && len(e.Risks) > 0 {
+				refused.Risks, refused.Parted, err = append(refused.Risks, e.Risks...), append(refused.Parted, e.Parted...), nil
+			}
+			if err == nil && i == len(resp.Apps)-1 {
+				err = refusal("rollback "+set, refused.Risks, refused.Parted)
+			}
 			app.RollbackResponse = *answer
 			return &app.Revision, err
 		}))

@@ -239,6 +239,9 @@ func (ctl *Control) findRestoreSource(
 		if err := doubt.CheckDefault(b); err != nil && !req.DryRun { // a dry run lists the alternatives
 			return state.Source{}, err
 		}
+		if failed := failedProofWarning(st, b); len(failed) > 0 && req.Backup.ID == "" {
+			return state.Source{}, api.Errorf(api.CodeRejected, "restore %s: %s; nothing was changed; to restore the failed one anyway, say --id %s", key, failed[0], b.ID)
+		}
 		resp.Backup, resp.Doubt = &b, doubt
 		from := state.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
 		if b.Dump {

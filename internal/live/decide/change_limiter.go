@@ -211,7 +211,7 @@ func buildPutIntents(input ChangeRequest, newSpecs intent.Intents, changes []int
 		counts[a.Name] = a.Copies()
 	}
 
-	explainer, earlier := newChangeExplainer(input), planner.LeftoverDataWarnings(input.State, input.Obs, newSpecs)
+	explainer, earlier := newChangeExplainer(input), planner.KeptDataOfNewApps(input.State, input.Obs, newSpecs.Apps)
 	changed := map[string]bool{}
 	for _, change := range changes {
 		key := state.KeyOf(change.Kind, change.Name)
@@ -236,8 +236,9 @@ func buildPutIntents(input ChangeRequest, newSpecs intent.Intents, changes []int
 		}
 
 		line.Because = explainer.explain(line)
-		if i := slices.IndexFunc(earlier, func(text string) bool { return strings.HasPrefix(text, key+"/") }); i >= 0 {
-			line.Because = OneLine(strings.TrimPrefix(line.Because+"; "+earlier[i], "; "))
+		if i := slices.IndexFunc(earlier, func(k topology.KeptData) bool { return k.Copy.App == key }); i >= 0 {
+			line.Because = OneLine(strings.TrimPrefix(line.Because+"; "+planner.DescribeEmptyStart(earlier[i], input.Obs.Now)+
+				"; to replace all its data: "+earlier[i].RestoreCommand(), "; "))
 		}
 		step.Decision.Changes = append(step.Decision.Changes, line)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/admit"
 )
 
 // removedCount is the pseudo-count for an app that the program wants removed.
@@ -118,6 +119,10 @@ func (c *changePlanner) planAppChanges() {
 
 	for _, spec := range c.Intents.Apps {
 		if _, exists := c.State.App(spec.Name); !exists {
+			if why := strings.Join(c.risksOf(intent.App{}, spec), "; "); why != "" && !c.approved {
+				c.recordBlockedChange(topology.HoldApproval, spec.Name, "%s", why)
+				continue
+			}
 			c.target.Apps, c.after.Apps = append(c.target.Apps, spec), append(c.after.Apps, spec)
 		}
 	}
@@ -162,7 +167,7 @@ func (c *changePlanner) nextAllowedSpec(a state.App, requested *intent.App) *int
 		return keep
 	}
 
-	if why := describeDestructiveChange(a, next); why != "" && !c.approved {
+	if why := describeDestructiveChange(a, next, c.risksOf(a.Spec, next)); why != "" && !c.approved {
 		c.recordBlockedChange(topology.HoldApproval, name, "%s", why)
 		return keep
 	}
@@ -172,13 +177,29 @@ func (c *changePlanner) nextAllowedSpec(a state.App, requested *intent.App) *int
 	return &next
 }
 
+// risksOf describes the risks for which an apply would refuse an app's next declaration, apart from those to the files of its
+// volumes. present is zero for a new app. An approval is bound to these texts, so they have no size or age.
+func (c *changePlanner) risksOf(present, next intent.App) (texts []string) {
+	for _, k := range planner.KeptDataOfNewApps(c.State, c.Obs, []intent.App{next}) {
+		texts = append(texts, fmt.Sprintf("%s would begin empty, and %s keeps earlier data of that name (ganglion volume list)", k.Copy, k.Host))
+	}
+	risks := admit.ProtectionRisks(present, next)
+	if len(admit.WorkerRisks(c.State, c.Obs, present)) == 0 {
+		risks = append(risks, admit.WorkerRisks(c.State, c.Obs, next)...)
+	}
+	for _, r := range risks {
+		texts = append(texts, OneLine(r.Text))
+	}
+	return texts
+}
+
 func intentsOf(a intent.App) intent.Intents { return intent.Intents{Apps: []intent.App{a}} }
 
 // describeDestructiveChange describes how a new spec could stop an app's copies or lose their data. It returns "" for a safe
 // change, including a plain scale-down. A user approves the change based on this text, so a scale-down that comes with a
 // destructive change is listed too.
-func describeDestructiveChange(a state.App, next intent.App) string {
-	var parts []string
+func describeDestructiveChange(a state.App, next intent.App, risks []string) string {
+	parts := risks
 	if oldKind, newKind := a.Spec.Kind(), next.Kind(); oldKind != newKind {
 		parts = append(parts, fmt.Sprintf("it would change app %s from %s to %s", next.Name, oldKind, newKind))
 	}

@@ -37,10 +37,12 @@ type applyCmd struct {
 	format  *outputFormat
 
 	requireRegistry bool
+	keptData        bool
+	risks           riskPrompt
 }
 
 func applyCommand(c *cli) *cobra.Command {
-	a := &applyCmd{cli: c}
+	a := &applyCmd{cli: c, risks: riskPrompt{cli: c, operation: "apply"}}
 	cmd := &cobra.Command{
 		Use: "apply PATH…", Short: "Deploy the declarations in a file, and wait until the apps run",
 		Long: `Applies the declarations in PATH: an HCL file, a directory of *.hcl, a directory with a
@@ -52,6 +54,9 @@ also removes those of that set that PATH no longer has. It exits with 0 only
 when every declared app runs and passes its checks. Copies that wait for a host
 that is off or drained do not count. Without --timeout, it gives up after no progress
 for update.deadline plus update.healthy_for; the largest sum among the apps counts.
+
+An apply that would lose data or a secret, or expose one, is refused and changes
+nothing. A terminal is asked; a script gets exit 1 and the --accept KIND to add.
 
 A run.artifact that is a local file or directory, relative to PATH, is packed and
 pushed first. The committed app names it by the digest of its content. Signatures
@@ -81,6 +86,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the declarations that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
+	cmd.Flags().BoolVar(&a.keptData, "kept-data", false, "start a new app from the data that a host keeps of a deleted app of its name")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.verbose, "verbose", false, "at a terminal, print every field of new declarations, as a script gets them")
@@ -116,28 +122,17 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if a.cli.interactive && !a.yes {
 		d.ConfirmUpgrade = a.confirmUpgrade
 	}
+	if d.KeptData, d.ConfirmRisks = a.keptData, a.risks.confirmer(a.yes); d.ConfirmRisks != nil {
+		d.OfferKeptData = a.risks.offerKeptData
+	}
 	dep, err := a.cli.mesh().Prepare(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer dep.Close()
-	if err := a.cli.confirm(a.yes || !a.cli.interactive || !dep.LeavesData(), "apply", "Start without that data?"); err != nil {
-		return err
-	}
 
 	// Upload packages and signatures first. The dry runs below would otherwise reject the packages as unsigned.
 	if err := dep.Push(ctx); err != nil {
-		return err
-	}
-	if err := a.confirmSecretChanges(ctx, dep); err != nil {
-		return err
-	}
-	if err := a.confirmPruneOfData(ctx, dep); err != nil {
-		return err
-	}
-
-	shown, err := a.confirmHiddenFiles(ctx, dep)
-	if err != nil {
 		return err
 	}
 
@@ -145,7 +140,6 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err != nil {
 		return err
 	}
-	change.Response.EarlierData = slices.DeleteFunc(change.Response.EarlierData, func(line string) bool { return slices.Contains(shown, line) })
 	if err := a.printCommittedChanges(ctx, dep.Intents(), change.Response); err != nil {
 		return err
 	}
@@ -203,16 +197,9 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 	for _, f := range resp.Warnings {
 		printWarnings(a.cli, admit.WarningText(f))
 	}
-	printWarnings(a.cli, resp.UnknownLabels...)
-	printWarnings(a.cli, resp.HostWarnings...)
-	printWarnings(a.cli, resp.EarlierData...)
-	printWarnings(a.cli, resp.BackupWarnings...)
-	if !a.awaitsChoiceOfLink(resp) {
-		printWarnings(a.cli, resp.LinkWarnings...)
-	}
-	printWarnings(a.cli, resp.WorkerWarnings...)
-	printWarnings(a.cli, resp.UpdateWarnings...)
-	printWarnings(a.cli, resp.Unguarded...)
+	a.risks.print(slices.DeleteFunc(slices.Clone(resp.Risks), func(r api.Risk) bool {
+		return r.Kind == api.RiskVolumeFiles || r.Kind == api.RiskPruneData || r.Kind == api.RiskPlainLink && a.awaitsChoiceOfLink(resp) // each has a line of its own
+	}))
 
 	changes := resp.Changes
 	if a.cli.outIsTerminal && !a.verbose {
@@ -223,47 +210,9 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 	}
 	printCopiesLeftReady(a.cli, resp.Ready)
 	printKeptData(a.cli.out, resp.Data)
-	printNotes(a.cli, append(publishedPortNotes(resp.Changes), resp.Dangling...))
+	printNotes(a.cli, publishedPortNotes(resp.Changes))
 	printReflexStages(a.cli, resp.Staged, "is", resp.Stage)
 	return nil
-}
-
-// confirmSecretChanges asks at a terminal before a secret of an app with data is changed. A script only gets a warning.
-func (a *applyCmd) confirmSecretChanges(ctx context.Context, dep *client.Deployment) error {
-	lines, _ := dep.SecretsOfData(ctx) // ignore the error: if the change is refused, the apply itself reports that
-	printWarnings(a.cli, lines...)
-	return a.cli.confirm(a.yes || !a.cli.interactive || len(lines) == 0, "apply", "Change it?")
-}
-
-// confirmHiddenFiles asks at a terminal before a new volume starts empty over files of a host, and returns the warnings that it
-// has shown. A script gets them with the answer to the apply.
-func (a *applyCmd) confirmHiddenFiles(ctx context.Context, dep *client.Deployment) (shown []string, _ error) {
-	if a.yes || !a.cli.interactive || a.source.Project.CopyData {
-		return nil, nil
-	}
-	hidden, _ := dep.HiddenFiles(ctx) // as in confirmSecretChanges
-	for _, h := range hidden {
-		shown = append(shown, h.String())
-	}
-	printWarnings(a.cli, shown...)
-	return shown, a.cli.confirm(len(shown) == 0, "apply", "Start without those files?")
-}
-
-// confirmPruneOfData asks for confirmation before --prune deletes apps that have data. Scripts must pass --yes instead. For
-// backward compatibility, they need it only if one of those apps declares a volume.
-func (a *applyCmd) confirmPruneOfData(ctx context.Context, dep *client.Deployment) error {
-	if !a.prune || a.yes {
-		return nil
-	}
-	preview, err := dep.Plan(ctx, client.WhatIf{})
-	if err != nil || len(preview.Data) == 0 {
-		return err
-	}
-	if !a.cli.interactive && !slices.ContainsFunc(preview.Data, func(d topology.AppData) bool { return d.Volume }) {
-		return nil
-	}
-	printKeptData(a.cli.errs, preview.Data)
-	return a.cli.confirm(false, "apply", "Remove these apps?")
 }
 
 // confirmUpgrade asks the user whether to upgrade apps that write data, after their image tag has moved to new content.

@@ -46,7 +46,7 @@ func (m savedMesh) deploy(service string, keep intent.Keep, after ...string) {
 	app := virtual.App("shop-"+service, 1)
 	app.Service, app.After = service, after
 	app.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas", Schedule: "@yearly", Keep: keep}}}
-	m.Post("/v1/apply", api.ApplyRequest{Set: "shop", Intents: intent.Intents{Apps: []intent.App{app}}}, nil)
+	m.Post("/v1/apply", api.ApplyRequest{Set: "shop", Intents: intent.Intents{Apps: []intent.App{app}}, Accept: []api.RiskKind{api.RiskKeptData}}, nil)
 	m.AwaitReady(time.Minute, app.Name, 1)
 	m.write(app.Name, "new")
 	m.Await(5*time.Minute, "the first backup", func(ctx context.Context) error {
@@ -206,7 +206,7 @@ func TestMeshStateIsBackedUpAfterAChange(t *testing.T) {
 func TestKeyOfBackedUpDataIsATroubleUntilTheMeshIsBackedUp(t *testing.T) {
 	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
 		m.deploy("db", intent.Keep{})
-		expect(t, m.Mesh, 0, "", "", "secret generate key")
+		expect(t, m.Mesh, 0, "", "", "secret generate key --replace")
 		expect(t, m.Mesh, 0, "", "", "status --check=warning")
 
 		web := virtual.App("web", 0)

@@ -252,7 +252,7 @@ func TestRemovingAppsListsTheirData(t *testing.T) {
 		path   string
 		sent   int
 	}{
-		{"apply in a script", apply, "", false, 0, "/v1/apply", 1},
+		{"apply in a script", apply, "", false, 1, "/v1/apply", 0},
 		{"apply, yes", apply, "y\n", true, 0, "/v1/apply", 1},
 		{"apply, no", apply, "n\n", true, 1, "/v1/apply", 0},
 		{"apply --yes", append(apply, "--yes"), "", true, 0, "/v1/apply", 1},
@@ -277,6 +277,8 @@ func TestRemovingAppsListsTheirData(t *testing.T) {
 			want := named
 			if tc.args[0] == "remove" {
 				want, _, _ = strings.Cut(named, "app old: its")
+			} else if tc.args[0] == "apply" && tc.sent == 0 {
+				want = "--prune removes app old with its data (120 MB on box2, volumes on box3)"
 			}
 			if !strings.Contains(got.out+got.errs, want) {
 				t.Errorf("printed %q and %q, want %q", got.out, got.errs, want)

@@ -48,6 +48,7 @@ func TestComposeFileDeclaresItsBackup(t *testing.T) {
 		if got, err := os.ReadFile(order); string(got) != "17" {
 			t.Errorf("the restored file has %q, %v", got, err)
 		}
-		expect(t, m, 0, "loses its backup", "", "apply "+file("  backup: false\n"))
+		expect(t, m, 1, "say --accept backup-ends", "", "apply "+file("  backup: false\n"))
+		expect(t, m, 0, "loses its backup", "", "apply --accept backup-ends "+file("  backup: false\n"))
 	})
 }

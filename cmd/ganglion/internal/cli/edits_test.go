@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -215,15 +216,24 @@ func (p *editedProject) apply(files edits.Checkout, flags string) (got result, r
 		args += " --pull always"
 	}
 
-	line := "apply " + args
+	return p.runAccepting("apply " + args)
+}
+
+// runAccepting runs a command. If that is refused for risks, it accepts them, and also returns a refusal that --yes would lift.
+func (p *editedProject) runAccepting(line string) (got result, refusal string) {
 	before := p.run("show").out
-	if got = p.run(line); got.code == 0 || !strings.Contains(got.errs, "--yes") {
+	got = p.run(line)
+	flag := regexp.MustCompile(`to go on anyway, say .*(--accept \S+)`).FindStringSubmatch(got.errs)
+	if got.code == 0 || flag == nil {
 		return got, ""
 	}
 	if p.run("show").out != before {
-		p.failf("the refused apply has changed the declarations")
+		p.failf("the refused command has changed the declarations")
 	}
-	return p.run(line + " --yes"), got.errs
+	if strings.Contains(flag[1], "volume-files") || strings.Contains(flag[1], "prune-data") {
+		refusal = got.errs
+	}
+	return p.run(line + " " + flag[1]), refusal
 }
 
 // deploy applies files that work, and prunes.
@@ -267,7 +277,7 @@ func (p *editedProject) deployAndRollBack(files edits.Checkout) {
 	earlier, earlierFiles := p.model, p.files
 	p.deploy(files)
 
-	got := p.run("rollback shop/")
+	got := p.run("rollback shop/ --accept secret-change")
 	if got.code != 0 {
 		if !strings.Contains(got.errs, "shop-") {
 			p.failf("the rollback does not name the apps that stay")
@@ -301,7 +311,7 @@ func (p *editedProject) failAndRollBack(files edits.Checkout) {
 	if got, _ := p.apply(files, "--prune"); got.code == 0 {
 		p.failf("the apply of a release that crashes has succeeded")
 	}
-	if p.run("rollback shop/").code != 0 {
+	if p.run("rollback shop/ --accept secret-change").code != 0 {
 		p.failf("the rollback has failed")
 	}
 	p.check()

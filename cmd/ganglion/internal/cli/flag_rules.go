@@ -48,7 +48,7 @@ func flagRules() []flagRule {
 
 	return []flagRule{
 		{commands: list("plan"), flags: list("set, prune, take, pull, copy-data, convert, project-name, profile, env-file"), mode: withoutPath},
-		{commands: list("apply"), flags: list("start"), mode: withFlag("live")},
+		{commands: list("apply"), flags: list("start, kept-data"), mode: withFlag("live")},
 		{commands: list("recover"), flags: list("password-file, mesh, at"), mode: withoutFlag("from")},
 		{commands: list("reboot, upgrade"), flags: list("dry-run"), mode: withFlag("cancel")},
 		{commands: list("delete"), flags: list("app"), mode: onDeclaration},

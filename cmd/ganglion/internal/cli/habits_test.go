@@ -101,12 +101,8 @@ func TestStoppedProjectIsStartedByApplyOnlyOnRequest(t *testing.T) {
 		}
 
 		expect(t, m, 0, "", "", "delete shop --yes")
-		got, _ := onMesh(t, m, "", "apply", shop("second"))
-		restore := regexp.MustCompile(`shop-db/0 begins empty, and h1 keeps earlier data .*: ganglion (volume restore .*)`).FindStringSubmatch(got.errs)
-		if _, err := os.Stat(rows); restore == nil || err == nil {
-			t.Fatalf("apply after delete: %+v, %v", got, err)
-		}
-		expect(t, m, 0, "has its data", "", restore[1]+" --yes")
+		expect(t, m, 1, "say --accept empty-start", "", "apply --yes "+shop("second"))
+		expect(t, m, 0, "shop-db/0 has its kept data", "", "apply --kept-data "+shop("second"))
 		if _, err := os.Stat(rows); err != nil {
 			t.Error(err)
 		}
@@ -163,7 +159,7 @@ func TestRunDoesNotShadowADockerVolume(t *testing.T) {
 	movingShop(t, func(e standIn) {
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "db:15", "")
 		got := invocation{agent: e.m.Up()[0].Client, env: e.env}.run(e.t, "run", "-t", "--accept", "all", "-f", e.dir, "db")
-		if got.code != exitUsage || !strings.Contains(got.errs, "apply --copy-data would not fill") {
+		if got.code != exitFailed || !strings.Contains(got.errs, "apply --copy-data brings it along; nothing was changed") {
 			e.t.Errorf("%+v", got)
 		}
 		wantApps(e.t, e.m, "")

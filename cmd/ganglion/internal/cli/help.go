@@ -42,7 +42,7 @@ var examples = map[string][]string{
 	"freeze":   {"--app shop --for 2h"},
 
 	"secret set":      {"db-password", "tls-key <key.pem"},
-	"secret generate": {"db-password --if-missing"},
+	"secret generate": {"db-password", "session-key --replace"},
 	"backup now":      {"shop"},
 	"backup list":     {"shop/db"},
 	"backup restore":  {"shop --at 2h", "shop/db --as staging/db"},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -139,8 +140,16 @@ func TestPerSiteAppsSurviveHostLoss(t *testing.T) {
 		expect(t, m, 0, "", "", "delete --yes till-paris")
 		virtual.Sleep(time.Minute)
 		const warning = "till-paris/0 begins empty, and h1 keeps earlier data"
-		expect(t, m, 2, warning, "", "plan"+live)
+		got, _ := onMesh(t, m, "", strings.Fields("plan"+live)...)
+		if !strings.Contains(got.out+got.errs, "till-paris/0 would begin empty, and h1 keeps earlier data") {
+			t.Errorf("plan: %+v", got)
+		}
 		expect(t, m, 0, "", "", "live resume infra")
+		virtual.Sleep(time.Minute)
+		if running := m.History().Running("till-paris"); len(running) > 0 {
+			t.Errorf("till-paris has started empty without approval: %+v", running)
+		}
+		expect(t, m, 0, "", "", "live approve infra --yes")
 		m.AwaitReady(time.Minute, "till-paris", 1)
 		expect(t, m, 0, warning, "", "why till-paris")
 	})

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestApplyWarnsIfAnAppWithSecretsMayRunOnAWorker(t *testing.T) {
+func TestSecretsOnAWorkerAreAcceptedOnceForAnApp(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", "sesame", "secret set pw")
@@ -20,7 +20,7 @@ func TestApplyWarnsIfAnAppWithSecretsMayRunOnAWorker(t *testing.T) {
 		fresh := virtual.App("fresh", 1)
 		fresh.Secrets = map[string]intent.Secret{"pw": {}}
 		expect(t, m, 2, "app fresh may be placed on worker h2", declared(t, fresh, "1"), "plan -")
-		warns := func(want bool, name string, place intent.Place) {
+		refuses := func(want bool, name string, place intent.Place) {
 			t.Helper()
 			app := virtual.App(name, 1)
 			if app.Place = place; name != "public" {
@@ -28,22 +28,28 @@ func TestApplyWarnsIfAnAppWithSecretsMayRunOnAWorker(t *testing.T) {
 			}
 			for _, line := range []string{"plan -", "apply - --detach"} {
 				got, _ := onMesh(t, m, declared(t, app, "1"), strings.Fields(line)...)
-				if got.code == exitFailed || strings.Contains(got.errs, "may be placed on worker h2") != want {
+				if (got.code == exitFailed) != (want && line != "plan -") || strings.Contains(got.out+got.errs, "--accept worker-secrets") != want {
 					t.Errorf("%s: exit %d:\n%s%s", line, got.code, got.out, got.errs)
 				}
 			}
 		}
-		warns(false, "public", intent.Place{Workers: true})
-		warns(false, "web", intent.Place{Require: []string{"zone == 'none'"}})
-		warns(true, "web", intent.Place{})
-		warns(false, "web", intent.Place{}) // unchanged
-		warns(false, "web", intent.Place{Host: "h2"})
-		warns(false, "web", intent.Place{Require: []string{"worker != 'true'"}})
-		warns(false, "web", intent.Place{Workers: true})
+		refuses(false, "public", intent.Place{Workers: true})
+		refuses(false, "web", intent.Place{Require: []string{"zone == 'none'"}})
+		refuses(true, "web", intent.Place{})
+		refuses(false, "web", intent.Place{Host: "h2"})
+		refuses(false, "web", intent.Place{Require: []string{"worker != 'true'"}})
+		refuses(false, "web", intent.Place{Workers: true})
 		expect(t, m, 0, "", "", "mesh set workers=opt-in")
-		warns(false, "web", intent.Place{})
+		refuses(false, "web", intent.Place{})
 		expect(t, m, 0, "", "", "mesh set workers=any")
-		warns(false, "public", intent.Place{})
+		refuses(false, "public", intent.Place{})
+
+		web := virtual.App("web", 1)
+		web.Secrets = fresh.Secrets
+		expect(t, m, 0, "", "", "scale web 1 --detach")
+		expect(t, m, 1, "--accept worker-secrets", declared(t, web, "2"), "apply - --detach")
+		expect(t, m, 0, "may be placed on worker h2", declared(t, web, "2"), "apply - --detach --accept worker-secrets")
+		refuses(false, "web", intent.Place{})
 	})
 }
 

@@ -272,13 +272,14 @@ func TestApplyAfterDockerImportKeepsThePulledImage(t *testing.T) {
 }
 
 func TestFirstApplyListsExistingDockerVolumes(t *testing.T) {
-	const left = "warning: shop-db: volume data starts empty, and its data stays in docker's volume shop_data"
+	const left = "shop-db: volume data starts empty, and its data stays in docker's volume shop_data"
 	movingShop(t, func(e standIn) {
 		e.write("compose.yaml", "name: shop\nservices:\n"+dbOf("ann")+dataVolume)
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
 
 		e.atTerminal(exitFailed, "apply", left, "[y/N]")
 		e.expect(exitChanges, "plan", left)
+		e.expect(exitFailed, "apply --yes", left, "say --accept engine-data")
 		e.atTerminal(exitFailed, "apply --copy-data -p blog", "no engine of this machine has project blog, so these volumes start empty: blog-db:data", "[y/N]")
 		e.put("containers", "[]") // as after down, on another machine
 		e.expect(exitUsage, "apply --copy-data", "no container mounts it; run docker compose create first")

@@ -15,7 +15,7 @@ import (
 // printPreview prints a plan. showCapacity adds the free capacity of the affected hosts, and allHosts adds that of every
 // host.
 func printPreview(c *cli, p topology.Preview, showCapacity, allHosts bool) {
-	printWarnings(c, p.Warnings...)
+	printPlannedRisks(c, p.Warnings, p.Risks)
 	if len(p.Changes) > 0 || !hasPlacementChanges(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes, p.Packages...)
 	}
@@ -25,9 +25,6 @@ func printPreview(c *cli, p topology.Preview, showCapacity, allHosts bool) {
 		fmt.Fprintln(c.out, describeGroup(apps)+": runs on one host")
 	}
 	printKeptData(c.out, p.Data)
-	for _, v := range p.Parted {
-		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")
-	}
 	warnOfUndeclaredData(c, p.Left)
 	printReflexStages(c, p.Staged, "would be", "")
 

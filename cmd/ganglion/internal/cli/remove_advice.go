@@ -74,7 +74,7 @@ func secretRenewalAdvice(r api.Removal) (list []renewal) {
 			renew.first = "set a new value inside " + strings.Join(r.WithData[secret.Name], ", ") +
 				", whose data may hold the old one, as a database holds its passwords; then store it, which restarts the apps that use it"
 		case secret.Generated:
-			renew.command = "ganglion secret generate " + secret.Name
+			renew.command = "ganglion secret generate " + secret.Name + " --replace"
 		}
 		list = append(list, renew)
 	}

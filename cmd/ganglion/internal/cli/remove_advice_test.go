@@ -16,7 +16,7 @@ func TestAdviceAfterARemovalStatesPreconditionsAndHarm(t *testing.T) {
 		Tokens: []api.TokenInfo{{ID: "mine", Name: "ann"}, {ID: "other", Name: "ben"}}, OwnToken: "mine",
 	}
 	const want = `host h3 could read these secrets; renew them if you do not trust its disk:
-  ganglion secret generate session
+  ganglion secret generate session --replace
   ganglion secret set tls
   first set a new value inside db, whose data may hold the old one, as a database holds its passwords; ` +
 		`then store it, which restarts the apps that use it: ganglion secret set db-password

@@ -21,12 +21,13 @@ import (
 type rollbackCmd struct {
 	cli     *cli
 	req     api.RollbackRequest
+	risks   riskPrompt
 	detach  bool
 	timeout time.Duration
 }
 
 func rollbackCommand(c *cli) *cobra.Command {
-	b := &rollbackCmd{cli: c}
+	b := &rollbackCmd{cli: c, risks: riskPrompt{cli: c, operation: "rollback"}}
 	cmd := &cobra.Command{
 		Use: "rollback APP | PROJECT", Short: "Take an app or a project back to an earlier version",
 		Long: `Takes an app back to the last version that was proved, or with --to to another
@@ -42,12 +43,14 @@ apps stay, and are named. It exits with 1 if an app of the project is down after
 if a service was pruned since, or if that apply only added or replaced services.
 If one app or secret cannot go back, none does.
 
-At a terminal, it asks before a secret of an app with data changes.`,
+A rollback that changes a secret of an app with data, or ends a backup, is refused.
+A terminal is asked; a script gets exit 1 and the --accept KIND to add.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
 	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP")
 	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "do not ask, and agree to a version that lacks a volume with files, or has it at another path")
+	b.risks.addFlag(cmd)
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 
@@ -71,15 +74,13 @@ At a terminal, it asks before a secret of an app with data changes.`,
 
 // run rolls back one app.
 func (c *rollbackCmd) run(ctx context.Context, app string) error {
-	batch := c.cli.mesh().NewBatch("") // only a batch has a dry run
-	change := batch.Rollback(app, c.req)
-	if err := batch.Check(ctx); err != nil {
+	var change *client.Change[api.RollbackResponse]
+	err := c.risks.send(c.req.PartVolumes, func(accept []api.RiskKind) (err error) {
+		c.req.Accept = accept
+		change, err = c.cli.mesh().Rollback(ctx, app, c.req)
 		return err
-	}
-	if err := c.confirmSecrets(change.Response.SecretWarnings); err != nil {
-		return err
-	}
-	if err := batch.Commit(ctx); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 
@@ -102,26 +103,22 @@ func (c *rollbackCmd) run(ctx context.Context, app string) error {
 
 // rollBackProject rolls back the last apply of a project.
 func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error {
-	planned, err := c.cli.mesh().RollbackSet(ctx, project, api.SetRollbackRequest{RollbackRequest: c.req, DryRun: true})
-	if err != nil {
+	var change *client.SetChange[api.SetRollbackResponse]
+	err := c.risks.send(c.req.PartVolumes, func(accept []api.RiskKind) (err error) {
+		c.req.Accept = accept
+		change, err = c.cli.mesh().RollbackSet(ctx, project, api.SetRollbackRequest{RollbackRequest: c.req})
+		return err
+	})
+	if code := api.CodeOf(err); len(client.RisksOf(err)) == 0 && slices.Contains([]api.Code{api.CodeRejected, api.CodeDenied, api.CodeNotFound}, code) {
 		return fmt.Errorf("%w; nothing was changed", err)
-	}
-	for _, kept := range planned.Response.Kept {
-		printNotes(c.cli, []string{kept.String()})
-	}
-	var warnings []string
-	for _, app := range planned.Response.Apps {
-		warnings = append(warnings, app.SecretWarnings...)
-	}
-	if err := c.confirmSecrets(warnings); err != nil {
+	} else if err != nil {
 		return err
 	}
 
-	change, err := c.cli.mesh().RollbackSet(ctx, project, api.SetRollbackRequest{RollbackRequest: c.req})
-	if err != nil {
-		return err
-	}
 	resp := change.Response
+	for _, kept := range resp.Kept {
+		printNotes(c.cli, []string{kept.String()})
+	}
 	if len(resp.Apps)+len(resp.Secrets) == 0 {
 		fmt.Fprintf(c.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
 	}
@@ -142,15 +139,9 @@ func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error
 	return reportJoined(c.cli, err)
 }
 
-// confirmSecrets prints the secrets of apps with data that a rollback changes, and asks at a terminal whether to go on.
-func (c *rollbackCmd) confirmSecrets(warnings []string) error {
-	printWarnings(c.cli, warnings...)
-	return c.cli.confirm(c.req.PartVolumes || !c.cli.interactive || len(warnings) == 0, "rollback", "Change it?")
-}
-
 func (c *rollbackCmd) printRollback(ctx context.Context, app string, resp api.RollbackResponse) {
 	version := resp.Versions[app]
-	printWarnings(c.cli, resp.BackupWarnings...)
+	c.risks.print(slices.DeleteFunc(resp.AllRisks(), func(r api.Risk) bool { return r.Kind == api.RiskVolumeFiles })) // the client reports those
 	switch {
 	case resp.GivenUp != "":
 		fmt.Fprintf(c.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n",

@@ -104,20 +104,21 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 		return "", err
 	}
 
+	risks := riskPrompt{cli: c, operation: "run " + app}
+	if d.ConfirmRisks = risks.confirmer(r.yes); r.yes {
+		d.Accept = append(d.Accept, api.RiskEngineData)
+	}
 	dep, err := c.mesh().Prepare(ctx, d)
 	if err != nil {
 		return "", err
 	}
 	defer dep.Close()
-	if err := r.confirmSideEffect(dep.LeavesData(), app, "a later apply --copy-data would not fill the volumes that it makes"); err != nil {
-		return "", err
-	}
 
 	change, err := dep.Apply(ctx)
 	if err != nil {
 		return "", err
 	}
-	printWarnings(c, change.Response.EarlierData...)
+	risks.print(slices.DeleteFunc(change.Response.Risks, func(risk api.Risk) bool { return !api.RuleOf(risk.Kind).Refuses }))
 	for _, ch := range change.Response.Changes {
 		if i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return a.Name == ch.Name }); ch.Kind != intent.ChangeApp || i < 0 {
 			continue
@@ -197,7 +198,7 @@ func keepAppsNeededForRun(d *client.Declaration, app string, deployed intent.Int
 	targets := slices.DeleteFunc(d.Intents.BackupTargets, func(t intent.BackupTarget) bool {
 		return slices.ContainsFunc(deployed.BackupTargets, func(old intent.BackupTarget) bool { return old.Name == t.Name })
 	})
-	d.Intents = intent.Intents{BackupTargets: targets}
+	d.Intents, d.Keep = intent.Intents{BackupTargets: targets}, slices.AppendSeq(d.Keep, maps.Keys(file)) // the files still have the other apps
 	for _, name := range slices.Sorted(maps.Keys(chosen)) {
 		d.Intents.Apps = append(d.Intents.Apps, chosen[name])
 	}

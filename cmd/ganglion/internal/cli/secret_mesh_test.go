@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -26,8 +25,9 @@ func TestAppRestartsOnlyForANewSecretValue(t *testing.T) {
 		expect(t, m, 0, "ready", declared(t, db, "1"), "apply -")
 
 		first := loaded("pw")
-		expect(t, m, 0, "v2 is rolled out", "", "secret generate pw")
-		expect(t, m, 0, "v3 is rolled out", "", "secret generate pw")
+		expect(t, m, 0, "stays at v1", "", "secret generate pw --yes")
+		expect(t, m, 0, "v2 is rolled out", "", "secret generate pw --replace")
+		expect(t, m, 0, "v3 is rolled out", "", "secret generate pw --replace")
 		expect(t, m, 0, "v1 v2", "", "secret list")
 		expect(t, m, 1, "v9 is not kept", "", "secret rollback pw --to 9")
 		expect(t, m, 0, "v1 is rolled out", "", "secret rollback pw --to v1")
@@ -51,34 +51,23 @@ func TestAppRestartsOnlyForANewSecretValue(t *testing.T) {
 	})
 }
 
-func TestReplacingAGeneratedSecretAsks(t *testing.T) {
-	generated := api.Secret{Name: "pw", Version: 1, Generated: true, UsedBy: []api.SecretUse{{App: "db", Version: 1}}}
-	unused, typed := generated, generated
-	unused.UsedBy, typed.Generated = nil, false
-	for name, c := range map[string]struct {
-		secret                  api.Secret
-		line, answer            string
-		terminal, asks, changes bool
-	}{
-		"yes":        {generated, "generate pw", "y\n", true, true, true},
-		"no":         {generated, "generate pw", "\n", true, true, false},
-		"no to set":  {generated, "set pw", "n\n", true, true, false},
-		"--yes":      {generated, "generate pw --yes", "", true, false, true},
-		"if missing": {generated, "generate pw --if-missing", "", true, false, true},
-		"unused":     {unused, "generate pw", "", true, false, true},
-		"typed":      {typed, "generate pw", "", true, false, true},
-		"script":     {generated, "generate pw", "", false, false, true}, // the former value is kept
-		"script set": {generated, "set pw", "hunter2", false, false, true},
-	} {
-		f := newFakeAgent(t)
-		f.answer("GET /v1/secrets", []api.Secret{c.secret})
-		f.answer("POST /v1/secrets/pw", api.SetSecretResponse{})
-		got := invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, stdin: c.answer, asks: c.terminal}.run(t, strings.Fields("secret "+c.line)...)
-		asked, changed := strings.Contains(got.errs, "pw was generated and is used by db"), f.count("/v1/secrets/pw") == 1
-		if asked != c.asks || changed != c.changes || (got.code == 0) != c.changes {
-			t.Errorf("%s: changed %t: %+v", name, changed, got)
-		}
-	}
+func TestGeneratedSecretInUseIsReplacedOnlyOnRequest(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		db := virtual.App("db", 1)
+		db.Update.HealthyFor, db.Secrets = intent.Second, map[string]intent.Secret{"pw": {}}
+		expect(t, m, 0, "v1", "", "secret generate unused")
+		expect(t, m, 0, "v2", "typed", "secret set unused")
+		expect(t, m, 0, "v1", "", "secret generate pw")
+		m.Apply(db)
+
+		expect(t, m, 1, "say --accept generated-secret", "typed", "secret set pw")
+		expect(t, m, 2, "no risk of that kind", "typed", "secret set pw --accept generated")
+		expect(t, m, 0, "v2 is rolled out", "typed", "secret set pw --accept generated-secret")
+		expect(t, m, 0, "v3 is rolled out", "again", "secret set pw")
+		expect(t, m, 0, "v4 is rolled out", "", "secret generate pw --replace")
+		expect(t, m, 0, "v5 is rolled out", "typed anew", "secret set pw --yes")
+	})
 }
 
 func TestHostRemovalDoesNotSuggestRotatingADatabasePassword(t *testing.T) {
@@ -94,7 +83,7 @@ func TestHostRemovalDoesNotSuggestRotatingADatabasePassword(t *testing.T) {
 		m.Host("h2").Crash()
 		virtual.Sleep(time.Minute)
 		got, _ := onMesh(t, m, "", "remove", "h2", "--yes", "--force")
-		if !strings.Contains(got.out, "ganglion secret generate session\n") || strings.Contains(got.out, "generate pw") ||
+		if !strings.Contains(got.out, "ganglion secret generate session --replace\n") || strings.Contains(got.out, "generate pw") ||
 			!strings.Contains(got.out, "first set a new value inside db, ") {
 			t.Errorf("%+v", got)
 		}

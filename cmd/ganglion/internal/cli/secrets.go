@@ -41,6 +41,7 @@ declare it. No command prints a value.`,
 type secretCmd struct {
 	cli     *cli
 	req     api.SetSecretRequest
+	risks   riskPrompt
 	detach  bool
 	yes     bool
 	timeout time.Duration
@@ -77,7 +78,6 @@ func (s *secretCmd) addSharedFlagsAndRun(cmd *cobra.Command, prepare func(ctx co
 
 // addNewValueFlags adds the flags that secret set and secret generate share.
 func (s *secretCmd) addNewValueFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&s.yes, "yes", false, "do not ask before a generated value is replaced")
 	cmd.Flags().BoolVar(&s.req.IfMissing, "if-missing", false, "keep the value if the secret exists")
 	cmd.Flags().BoolVar(&s.req.NoRollout, "no-rollout", false, "only store the value; each app gets it with its next apply")
 }
@@ -93,11 +93,14 @@ Each app that declares the secret gets a new version, which rolls out by the app
 update rules. If it fails, the app goes back to the old value.`,
 	}
 	cmd.Flags().BoolVar(&raw, "raw", false, "store standard input byte for byte")
+	cmd.Flags().BoolVar(&s.yes, "yes", false, "agree to replace a generated value that an app uses")
+	s.risks.addFlag(cmd)
 	s.addNewValueFlags(cmd)
 	return s.addSharedFlagsAndRun(cmd, func(ctx context.Context, name string) (err error) {
-		if err = s.confirmReplacement(ctx, name); err == nil {
-			s.req.Value, err = readSecret(ctx, c, name, raw)
+		if s.yes {
+			s.risks.accept = append(s.risks.accept, string(api.RiskGeneratedSecret))
 		}
+		s.req.Value, err = readSecret(ctx, c, name, raw)
 		return err
 	})
 }
@@ -107,25 +110,17 @@ func generateSecretCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "generate NAME", Short: "Set a secret to a random value, and roll it out",
 		Long: `The leader makes 32 random letters and digits. They are never shown. A secret that
-exists gets a new value, unless you give --if-missing.`,
+exists keeps its value, unless you give --replace.`,
 	}
+	cmd.Flags().BoolVar(&s.req.Replace, "replace", false, "replace the value if the secret exists; a database keeps its old password, and encrypted data needs its old key")
+	cmd.Flags().BoolVar(&s.yes, "yes", false, "do not ask; only --replace replaces a value")
 	s.addNewValueFlags(cmd)
-	return s.addSharedFlagsAndRun(cmd, s.confirmReplacement)
-}
-
-// confirmReplacement asks for confirmation on a terminal before replacing a generated secret that is in use. Nobody has seen
-// the old value, so nobody could type it in again.
-func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
-	if !s.cli.interactive || s.yes || s.req.IfMissing {
+	return s.addSharedFlagsAndRun(cmd, func(context.Context, string) error {
+		if s.req.Replace && s.req.IfMissing {
+			return usagef("secret generate: --replace and --if-missing exclude each other")
+		}
 		return nil
-	}
-	list, err := s.cli.mesh().Secrets(ctx)
-	i := slices.IndexFunc(list, func(x api.Secret) bool { return x.Name == name && x.Generated && !x.Lost && len(x.UsedBy) > 0 })
-	if i < 0 {
-		return err
-	}
-	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. "+
-		"A database keeps its old password, and encrypted data needs its old key. Replace it?", name, secretUsersText(list[i])))
+	})
 }
 
 func rolloutSecretsCommand(c *cli) *cobra.Command {
@@ -167,7 +162,13 @@ value for 7 days after its last use.`,
 }
 
 func (s *secretCmd) run(ctx context.Context, name string) error {
-	change, err := s.cli.mesh().SetSecret(ctx, name, s.req)
+	var change *client.Change[api.SetSecretResponse]
+	s.risks.cli, s.risks.operation = s.cli, "set secret "+name
+	err := s.risks.send(s.yes, func(accept []api.RiskKind) (err error) {
+		s.req.Accept = accept
+		change, err = s.cli.mesh().SetSecret(ctx, name, s.req)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -198,6 +199,8 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 
 func (s *secretCmd) printResult(name string, resp api.SetSecretResponse) {
 	switch {
+	case resp.Kept && s.req.Generate && !s.req.IfMissing:
+		fmt.Fprintf(s.cli.out, "%s exists and stays at v%d; only --replace gives it a new value\n", name, resp.Version)
 	case resp.Kept:
 		fmt.Fprintf(s.cli.out, "%s exists and stays at v%d\n", name, resp.Version)
 	case s.req.Rollback:
@@ -207,7 +210,7 @@ func (s *secretCmd) printResult(name string, resp api.SetSecretResponse) {
 	default:
 		fmt.Fprintf(s.cli.out, "%s v%d is stored\n", name, resp.Version)
 	}
-	printWarnings(s.cli, resp.BackupWarnings...)
+	s.risks.print(resp.AllRisks())
 	if len(resp.Changes) > 0 {
 		printChanges(s.cli, resp.Changes)
 	}

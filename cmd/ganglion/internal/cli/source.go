@@ -25,7 +25,7 @@ func (s *sourceFlags) addTo(cmd *cobra.Command) {
 	f.StringVarP(&p.Name, "project-name", "p", "", "name of the Compose project (default: as Compose chooses it)")
 	f.StringSliceVar(&p.Profiles, "profile", nil, "turn on the services of this Compose profile (repeatable)")
 	f.StringArrayVar(&p.EnvFiles, "env-file", nil, "read the variables of a Compose project from this file, in place of .env (repeatable)")
-	f.StringSliceVar(&p.Accept, "accept", nil, "run a Compose project without these keys that cannot be honoured: KEY,KEY or all")
+	f.StringSliceVar(&p.Accept, "accept", nil, "go on despite these kinds of risks, or Compose keys that cannot be honoured: NAME,NAME; all is all keys")
 }
 
 // addApplyFlags adds the flags of apply and plan.
@@ -96,14 +96,10 @@ func checkPrune(operation string, d client.Declaration) error {
 	return nil
 }
 
-// noteDroppedApps names the deployed apps of a project that its files no longer have. It warns if the files seem to be a
-// different project with the same name.
+// noteDroppedApps names the deployed apps of a project that its files no longer have. It advises no prune if the files seem to
+// be a different project with the same name.
 func noteDroppedApps(c *cli, d client.Declaration) {
-	if d.Project != nil && d.Project.Stranger {
-		printWarnings(c, fmt.Sprintf("the mesh has a project %s with other services (%s); if these files are another project, "+
-			"stop here and give it its own name with --project-name, or it takes that project's apps and data",
-			d.Set, strings.Join(d.Project.Dropped, ", ")))
-	} else if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune {
+	if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune && !d.Project.Stranger {
 		fmt.Fprintf(c.errs, "project %s has apps that its files no longer have; apply --prune removes them: %s\n", d.Set, strings.Join(d.Project.Dropped, ", "))
 	}
 }

@@ -216,7 +216,7 @@ func TestPruningAnAppWithAVolumeNeedsConfirmation(t *testing.T) {
 		const prune = "apply - --set site --prune"
 		expect(t, m, 0, "is ready", web, prune)
 		expect(t, m, 0, "- app web", declared(t, db, "1"), prune)
-		expect(t, m, exitUsage, "app db: ", web, prune)
+		expect(t, m, exitFailed, "say --yes or --accept prune-data", web, prune)
 		expect(t, m, exitUsage, "app db: ", "", "delete db")
 		expect(t, m, 0, "- app db", web, prune+" --yes")
 	})

@@ -71,23 +71,28 @@ export function useAnswer(path, again) {
 // outcome puts the agent's answer to a change into words.
 const outcome = (answer) => (answer.given_up ? `Nothing was changed: version ${answer.given_up} was already rolled back.` : 'The mesh has accepted it.');
 
-// partingQuestion asks for the consent that the agent needs to part an app from files of its volumes.
-const partingQuestion = (parted) => `${parted[0].app} would no longer see its files in ${parted.map((p) => p.path ?? 'STATE_DIR').join(', ')}. They stay on their hosts. Go on?`;
+// riskQuestion asks for the consent that the leader needs for the risks of a change. A leader of 0.6 names only parted volumes.
+const riskQuestion = ({ risks, parted }) => (risks
+  ? `${risks.map((r) => r.text).join('. ')}. Go on?`
+  : `${parted[0].app} would no longer see its files in ${parted.map((p) => p.path ?? 'STATE_DIR').join(', ')}. They stay on their hosts. Go on?`);
+
+// consentTo returns the keys with which a request accepts the risks of a refusal.
+const consentTo = ({ risks }) => (risks ? { accept: risks.map((r) => r.kind) } : { part_volumes: true });
 
 // Action is a button that asks its question before it changes the mesh.
 export function Action({ action }) {
-  const [{ asking, parted, busy, said, failed }, set] = useState({});
+  const [{ asking, refusal, busy, said, failed }, set] = useState({});
   const button = useRef();
   const answered = useRef(false);
-  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking, parted]);
+  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking, refusal]);
   const end = (state) => { answered.current = true; set(state); };
-  const refused = (error) => (error.parted ? set({ asking, parted: error.parted }) : end({ said: error.message, failed: true }));
+  const refused = (error) => (error.risks || error.parted ? set({ asking, refusal: error }) : end({ said: error.message, failed: true }));
   const run = () => {
-    set({ asking, parted, busy: true });
-    post(action.path, parted ? { ...action.body, part_volumes: true } : action.body).then((answer) => end({ said: outcome(answer) }), refused);
+    set({ asking, refusal, busy: true });
+    post(action.path, refusal ? { ...action.body, ...consentTo(refusal) } : action.body).then((answer) => end({ said: outcome(answer) }), refused);
   };
   if (asking) {
-    const question = parted ? partingQuestion(parted) : action.question;
+    const question = refusal ? riskQuestion(refusal) : action.question;
     return html`<span class="action" role="group" aria-label=${question}>
       <strong>${question}</strong>
       <button class="primary" disabled=${busy} onClick=${run}>Yes, ${action.label.toLowerCase()}</button>

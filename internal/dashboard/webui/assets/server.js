@@ -14,8 +14,8 @@ async function request(path, options = {}) {
     throw new Error('ganglion ui does not answer', { cause });
   }
   if (response.ok) return response;
-  const { message, parted } = await response.json().catch(() => ({ message: response.statusText }));
-  throw response.status === 403 ? new Denied(message) : Object.assign(new Error(message), { parted });
+  const { message, parted, risks } = await response.json().catch(() => ({ message: response.statusText }));
+  throw response.status === 403 ? new Denied(message) : Object.assign(new Error(message), { parted, risks });
 }
 
 export const get = async (path, signal) => (await request(path, { signal })).json();

@@ -95,7 +95,7 @@ func (l *loader) fillEnvAndBuildContext(root *Node, s scope) {
 			n.setValue(joinSegments(n.Pos, value))
 			l.countAgainstSizeLimits(n.Pos, len(value), len(n.Text))
 		} else {
-			l.unset[variable] = true
+			l.unset[variable], l.blanks[n.Pos] = true, true
 		}
 	}
 

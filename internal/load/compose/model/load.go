@@ -32,7 +32,7 @@ type loader struct {
 // Load reads a project. Its error is a *Problem.
 func Load(input Input) (*Project, error) {
 	l := &loader{
-		projectReader: projectReader{warned: map[string]bool{}, unset: map[string]bool{}},
+		projectReader: projectReader{warned: map[string]bool{}, unset: map[string]bool{}, blanks: map[Pos]bool{}},
 		input:         input, texts: map[string]string{}, envFiles: map[envFile][]assignment{},
 	}
 	vars := l.projectVariables(".", l.lookupEnv)
@@ -60,7 +60,7 @@ func Load(input Input) (*Project, error) {
 		return nil, l.err
 	}
 
-	p.Warnings, p.Unset = l.warnings, slices.Sorted(maps.Keys(l.unset))
+	p.Warnings, p.Unset, p.Blanks = l.warnings, slices.Sorted(maps.Keys(l.unset)), l.blanks
 	return p, nil
 }
 

@@ -42,6 +42,8 @@ type Project struct {
 	Unknown  []UnknownKey
 	Warnings []Problem // problems that do not stop loading, such as a variable that is not set
 	Unset    []string  // the variables that the files use, and that nothing sets; sorted
+	// Blanks has the positions of the values in which such a variable counts as empty, or is left out.
+	Blanks map[Pos]bool
 }
 
 // UnknownKey is a key that the Compose specification does not have.

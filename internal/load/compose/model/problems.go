@@ -31,6 +31,7 @@ type projectReader struct {
 	warned       map[string]bool
 	nodes, bytes int
 	unset        map[string]bool // the variables that the files use, and nothing sets
+	blanks       map[Pos]bool    // see Project.Blanks
 }
 
 func (r *projectReader) fail(pos Pos, format string, args ...any) {

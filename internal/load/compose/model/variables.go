@@ -107,7 +107,7 @@ func (i interpolator) substitute(s string, depth int) (value []TextSegment, rest
 	name, colon, modifier, word := m[1], m[2], m[3], expression[len(m[0]):]
 	value, set := i.vars(name)
 	if !set && modifier != "+" {
-		i.unset[name] = true
+		i.unset[name], i.blanks[i.pos] = true, i.blanks[i.pos] || word == ""
 	}
 	set = set && (colon == "" || joinSegments(i.pos, value).Text != "")
 

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+)
+
+func TestApplyIsRefusedUntilItsRiskIsAccepted(t *testing.T) {
+	db := service("db", `environment: {DB_PASSWORD: "${PW}", ENCRYPTION_SEED: "${SEED}", MODE: "${MODE:-a}"}, volumes: [data:/data]`)
+	project := func(services, env string) string { return composeDir(t, "shop", services+dataVolume, ".env", env) }
+	first := project(db+service("web", ""), "PW=sesame\nSEED=abc")
+
+	for kind, risky := range map[string]string{
+		"secret-change":  project(db+service("web", ""), "PW=other\nSEED=abc"),
+		"unset-variable": project(db+service("web", ""), "PW=sesame"),
+		"other-project":  project(db+service("cache", "")+service("tool", ""), "PW=sesame\nSEED=abc"),
+	} {
+		t.Run(kind, func(t *testing.T) {
+			projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+				for range 2 {
+					if got, _ := onMesh(t, m, "", "apply", first); got.code != 0 || strings.Contains(got.errs, "warning") {
+						t.Fatalf("ordinary apply: %+v", got)
+					}
+				}
+
+				flag := "--accept " + kind
+				expect(t, m, 2, "otherwise apply needs "+flag, "", "plan "+risky)
+				for _, other := range []string{"", "--yes ", "--accept all ", "--accept shorter-keep "} {
+					expect(t, m, 1, "nothing was changed; to go on anyway, say "+flag, "", "apply "+other+risky)
+				}
+				expect(t, m, 0, "nothing to change", "", "plan "+first)
+				expect(t, m, 0, "ready", "", "apply "+flag+" "+risky)
+				expect(t, m, 0, "nothing to change", "", "apply "+risky)
+			})
+		})
+	}
+}
+
+func TestDeletedProjectStartsEmptyOnlyOnRequest(t *testing.T) {
+	shop := composeDir(t, "shop", service("db", `volumes: [data:/data]`)+dataVolume)
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "ready", "", "apply "+shop)
+		rows := filepath.Join(m.Host("h1").CopyDir("shop-db/0"), "volumes", "data", "rows")
+		expect(t, m, 0, "", "", "cp "+seedDir(t)+" shop/db:data/rows")
+		expect(t, m, 0, "", "", "delete shop --yes")
+
+		expect(t, m, 1, "apply --kept-data starts it from that data", "", "apply "+shop)
+		expect(t, m, 0, "ready", "", "apply --accept empty-start "+shop)
+		if _, err := os.Stat(rows); err == nil {
+			t.Error("the accepted empty start has the earlier rows")
+		}
+	})
+}
