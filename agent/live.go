@@ -1,14 +1,12 @@
 package agent
 
 import (
-	"cmp"
 	"context"
+	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/live"
 	"github.com/ganglion-mesh/ganglion/internal/live/samples"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
@@ -24,15 +22,15 @@ func (l *liveParts) build(m *meshMember) {
 	l.Runner = live.New(live.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(),
 		Artifacts: m.packages.artifacts, Packages: m.packages.manager,
-		Permit: m.checkGeneratedDeclarations, Run: m.cfg.seams().RunProgram, Logger: m.log,
+		Run: m.cfg.seams().RunProgram, Logger: m.log,
+		Rights: func(st *state.State, p state.Program) (topology.Rights, error) {
+			caller, err := rights.CallerOfProgram(st, p, time.Now())
+			return caller.Rights(), err
+		},
+		Admit: func(ctx context.Context, st *state.State, p state.Program, put state.PutIntents) (state.Command, error) {
+			return m.control.AdmitProgramChange(ctx, st, p, put) // m.control is built later
+		},
 	})
-}
-
-// checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
-// error if the given operator would not be allowed to apply them by hand.
-func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *state.State, declarations intent.Intents) error {
-	return cmp.Or(rights.AuthorizeDeclarations(op, state, declarations),
-		control.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
 }
 
 // sampleMetrics measures on this host the values that live programs read. A live program is a user's program that

@@ -67,9 +67,12 @@ type waitCondition struct {
 	host       string            // the host that is being drained, if any
 	resultApps map[string]string // its keys are the apps to put into the Result; nil: all watched apps
 	// judge decides from the latest app status whether the goal is reached. It gets a nil list if the app does not exist.
+	// It is nil if the change concerns no app.
 	judge                 func(context.Context, []AppStatus) progressVerdict
 	progressResetsTimeout bool      // progress restarts the timeout, even one that the caller gave
 	limit                 waitLimit // applies if the caller gives no timeout
+
+	hostBlocks bool // wait first until the hosts have taken their host blocks
 }
 
 // waitLimit is the timeout of a wait, with the rules that extend it.
@@ -110,6 +113,15 @@ func newChange[R any](c *Client, resp R, err error, g waitCondition) (*Change[R]
 // timeout acts like the --timeout flag of the matching ganglion command, and 0 selects that command's default. The error is
 // a *ChangeError.
 func (ch *Change[R]) Wait(ctx context.Context, timeout time.Duration) (Result, error) {
+	if ch.goal.hostBlocks {
+		if err := ch.client.AwaitHostBlocks(ctx, timeout); err != nil {
+			return Result{}, hostBlocksError(err)
+		}
+	}
+	if ch.goal.judge == nil {
+		return Result{}, nil
+	}
+
 	bound := ch.goal.limit
 	if timeout > 0 {
 		bound = waitLimit{timeout: timeout}

@@ -80,6 +80,13 @@ func (dep *Deployment) queryContainerEngines(ctx context.Context, paths map[stri
 // Without CopyData it queries those engines only if the deployment creates a volume.
 func (dep *Deployment) resolveProject(ctx context.Context) error {
 	d := &dep.decl
+	if d.Project != nil && hasImages(d.Intents) {
+		deployed, err := dep.readDeployed(ctx)
+		if err != nil {
+			return err
+		}
+		dep.images.listed = deployed.Images
+	}
 	if d.Project == nil || d.Project.engine.Name == "" {
 		return dep.images.resolveOnline(ctx, &d.Intents)
 	}
@@ -95,7 +102,7 @@ func (dep *Deployment) resolveProject(ctx context.Context) error {
 	if err := dep.images.resolveOnline(ctx, &d.Intents); err != nil || len(paths) == 0 {
 		return err
 	}
-	mesh, err := dep.client.fetchExistingApps(ctx)
+	mesh, err := dep.existingApps(ctx)
 	if err != nil || len(dep.volumesStartingEmpty(mesh, nil)) == 0 {
 		return err
 	}
@@ -107,7 +114,7 @@ func (dep *Deployment) resolveProject(ctx context.Context) error {
 }
 
 func (dep *Deployment) prepareContainerImport(ctx context.Context, enginePaths map[string]string) error {
-	mesh, err := dep.client.fetchExistingApps(ctx)
+	mesh, err := dep.existingApps(ctx)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -47,6 +48,10 @@ type Declaration struct {
 	// Secrets maps secret names to values, which must not be empty. Apply stores them in the same group as the apps. Secrets
 	// that none of these apps uses are not sent.
 	Secrets map[string][]byte
+	// Detach makes Apply commit in one step, as the HTTP API does, and so prune without waiting for new services. Otherwise
+	// Timeout limits each wait within Apply, like the timeout of Change.Wait.
+	Detach  bool
+	Timeout time.Duration
 	// Take, if true, lets Apply overwrite objects that were applied under a different Set name. Their ownership moves to
 	// this declaration's Set.
 	Take bool

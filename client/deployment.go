@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -13,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 )
 
-// Apply uploads the packages and images of a declaration, and commits it. Call Wait on the result to block until every
+// Apply prepares a declaration and applies it, as Deployment.Apply describes. Call Wait on the result to block until every
 // declared app runs and passes its checks.
 func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyResponse], error) {
 	dep, err := c.Prepare(ctx, d)
@@ -21,9 +22,6 @@ func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyRes
 		return nil, err
 	}
 	defer dep.Close()
-	if err := dep.ApplyHosts(ctx, 0); err != nil {
-		return nil, err
-	}
 	return dep.Apply(ctx)
 }
 
@@ -41,7 +39,11 @@ type Deployment struct {
 	kept       []topology.KeptData // the data from which new copies start
 	localRisks []api.Risk          // the risks that the leader cannot know, because they follow from this machine's files
 
-	committedChanges []intent.Change // the changes that ApplyHosts and StartSuccessors have already committed
+	// These answers of the leader serve all steps up to the next commit. They are nil until a step needs them.
+	deployed *api.Sets
+	preview  *Preview
+
+	committedChanges []intent.Change // the changes that the early steps of Apply have committed
 }
 
 // Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
@@ -122,6 +124,11 @@ func (dep *Deployment) Push(ctx context.Context) error {
 	if err := dep.checkPublishedPorts(ctx); err != nil {
 		return err
 	}
+	if dep.decl.CopyData && len(volumesOverHostDirs(dep.decl.Intents.Apps)) > 0 {
+		if _, err := dep.dryRun(ctx); err != nil { // it refuses if another host has the files
+			return err
+		}
+	}
 
 	err := dep.packages.push(ctx)
 	if err == nil {
@@ -136,16 +143,33 @@ func (dep *Deployment) Push(ctx context.Context) error {
 }
 
 // Apply pushes and commits the deployment. With CopyData it then copies the data, and starts the apps.
+//
+// Unless Detach is set, two steps may come first, and Apply waits for them. Changed host blocks reach the hosts before the
+// apps are placed. The new services of a Compose project become ready before Prune removes the dropped ones.
 func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], error) {
 	if err := dep.Push(ctx); err != nil {
 		return nil, err
 	}
+	if !dep.decl.Detach {
+		if err := dep.applyHostBlocks(ctx); err != nil {
+			return nil, err
+		}
+		if err := dep.startSuccessors(ctx); err != nil {
+			return nil, fmt.Errorf("apply: %w", err)
+		}
+	}
+	return dep.commit(ctx)
+}
+
+// commit commits the whole deployment in one request, and then copies its data.
+func (dep *Deployment) commit(ctx context.Context) (*Change[api.ApplyResponse], error) {
+	defer dep.forgetAnswers()
+	if dep.decl.CopyData {
+		dep.forgetAnswers() // a volume may have been created since Prepare
+	}
 
 	req := dep.applyRequest(WhatIf{})
 	data, err := dep.checkedDataPlan(ctx)
-	if err == nil {
-		err = dep.checkFilesAreHere(ctx)
-	}
 	if err == nil {
 		err = dep.acceptPrune(ctx)
 	}
@@ -163,8 +187,42 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err == nil {
 		err = dep.copyData(ctx, data)
 	}
+	awaitsHosts := changesHosts(resp.Changes)
 	resp.KeptImages, resp.Changes = dep.images.kept, append(resp.Changes, dep.committedChanges...)
-	return newChange(dep.client, resp, err, applyWaitCondition(resp.Versions, longestDeadline(dep.decl.Intents)))
+
+	goal := applyWaitCondition(resp.Versions, longestDeadline(dep.decl.Intents))
+	if len(resp.Versions) == 0 {
+		goal = waitCondition{}
+	}
+	goal.hostBlocks = awaitsHosts
+	return newChange(dep.client, resp, err, goal)
+}
+
+func (dep *Deployment) forgetAnswers() { dep.deployed, dep.preview = nil, nil }
+
+// StartStopped starts those apps of an apply that a user has stopped, as docker compose up does, and returns their names,
+// also if the start fails. If confirm is not nil and returns false for the names, it starts none.
+func (c *Client) StartStopped(ctx context.Context, applied api.ApplyResponse, confirm func(apps []string) bool) ([]string, error) {
+	list, err := c.Apps(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("find the stopped apps: %w", err)
+	}
+
+	var stopped []string
+	batch := c.NewBatch("")
+	for _, st := range list {
+		if applied.Versions[st.App] != "" && st.State == topology.AppStopped && !st.AwaitsData {
+			stopped = append(stopped, st.App)
+			batch.Control(Start, st.App)
+		}
+	}
+	if len(stopped) == 0 || confirm != nil && !confirm(stopped) {
+		return nil, nil
+	}
+	if err := batch.Commit(ctx); err != nil {
+		return stopped, fmt.Errorf("start %s: %w", strings.Join(stopped, ", "), err)
+	}
+	return stopped, nil
 }
 
 // applyWaitCondition returns the condition to wait for after an apply. The default timeout is sized for updating one copy, so it

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -21,26 +22,22 @@ func (c *Client) DeleteHostBlock(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/host-blocks/"+url.PathEscape(name)))
 }
 
-// ChangesHosts reports whether any of the changes affects declared host settings, which HCL files give in "host" blocks.
-func ChangesHosts(changes []intent.Change) bool {
+// changesHosts reports whether any of the changes affects declared host settings, which HCL files give in "host" blocks.
+func changesHosts(changes []intent.Change) bool {
 	return slices.ContainsFunc(changes, func(ch intent.Change) bool { return ch.Kind == intent.ChangeHost })
 }
 
-// ApplyHosts commits a deployment's changed host settings ahead of its apps, and waits as AwaitHostBlocks does. Call it
-// before Apply. Hosts adopt settings one after another, so copies that need a new setting would otherwise all be scheduled
-// on the first host to adopt it. The response of Apply includes these changes.
-func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) error {
+// applyHostBlocks commits a deployment's changed host settings ahead of its apps, and waits as AwaitHostBlocks does. Hosts
+// adopt settings one after another, so copies that need a new setting would otherwise all be scheduled on the first host to
+// adopt it.
+func (dep *Deployment) applyHostBlocks(ctx context.Context) error {
 	c, req := dep.client, dep.applyRequest(WhatIf{})
 	if len(req.Intents.Hosts) == 0 || len(req.Intents.Apps) == 0 {
 		return nil
 	}
-	if err := dep.Push(ctx); err != nil {
-		return err
-	}
-
-	whole, err := dep.Plan(ctx, WhatIf{})
-	if err != nil || len(whole.Refused) > 0 || !ChangesHosts(whole.Changes) {
-		return err // err is nil for a refused plan; the later Apply call reports the refusal
+	whole, err := dep.dryRun(ctx)
+	if err != nil || len(whole.Refused) > 0 || !changesHosts(whole.Changes) {
+		return err // the commit reports a refusal
 	}
 	if err := dep.acceptRisks(whole.Risks); err != nil {
 		return err
@@ -52,10 +49,19 @@ func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) e
 		return err
 	}
 	dep.committedChanges = resp.Changes
-	if err := c.AwaitHostBlocks(ctx, patience); err != nil {
+	dep.forgetAnswers()
+	if err := c.AwaitHostBlocks(ctx, dep.decl.Timeout); err != nil {
 		return fmt.Errorf("apply: %w; the apps are not applied yet, so run this again", err)
 	}
 	return nil
+}
+
+// hostBlocksError returns an error of AwaitHostBlocks as that of a Change.
+func hostBlocksError(err error) error {
+	if _, typed := errors.AsType[*ChangeError](err); typed {
+		return err
+	}
+	return &ChangeError{Outcome: OutcomeTimedOut, err: err}
 }
 
 // AwaitHostBlocks waits until every live host has applied the settings that are declared for it in "host" blocks. The

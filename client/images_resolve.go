@@ -56,7 +56,8 @@ type imageSet struct {
 	client   *Client
 	path     string // the file or directory that the intents came from
 	mesh     api.Images
-	online   bool // an agent can be asked for the images that the mesh has
+	listed   *api.Images // the images of the mesh, if they came with another answer
+	online   bool        // an agent can be asked for the images that the mesh has
 	images   []*resolvedImage
 	built    []builtImage
 	imported map[string]engineImage // images imported from Docker or podman, by app name
@@ -101,7 +102,9 @@ func (s *imageSet) loadMeshImages(ctx context.Context) (err error) {
 	if s.online {
 		return nil
 	}
-	if s.mesh, err = s.client.Images(ctx); err != nil {
+	if s.listed != nil {
+		s.mesh = *s.listed
+	} else if s.mesh, err = s.client.Images(ctx); err != nil {
 		return err
 	}
 	if len(s.mesh.Architectures) == 0 {

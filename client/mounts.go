@@ -51,16 +51,9 @@ func (dep *Deployment) dropRisksOfCopiedData(p *Preview) {
 }
 
 // checkFilesAreHere refuses to copy data on another machine than the host that has the files for a new volume.
-func (dep *Deployment) checkFilesAreHere(ctx context.Context) error {
-	if !dep.decl.CopyData {
+func (dep *Deployment) checkFilesAreHere(ctx context.Context, hidden []topology.HiddenFiles) error {
+	if !dep.decl.CopyData || len(hidden) == 0 {
 		return nil
-	}
-	if len(volumesOverHostDirs(dep.decl.Intents.Apps)) == 0 {
-		return nil
-	}
-	preview, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
-	if err != nil || len(preview.Hidden) == 0 {
-		return err
 	}
 	hosts, err := dep.client.Hosts(ctx)
 	if err != nil {
@@ -69,7 +62,7 @@ func (dep *Deployment) checkFilesAreHere(ctx context.Context) error {
 
 	own, _ := net.InterfaceAddrs() // without them, only the hostname tells which host this is
 	self := findOwnHost(hosts, units.ThisMachine().Name, own)
-	for _, h := range preview.Hidden {
+	for _, h := range hidden {
 		i := slices.IndexFunc(dep.decl.Intents.Apps, func(app intent.App) bool { return app.Name == h.App })
 		if i < 0 {
 			continue

@@ -18,7 +18,7 @@ func (dep *Deployment) checkPublishedPorts(ctx context.Context) error {
 	if !publishes {
 		return nil
 	}
-	_, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
+	_, err := dep.dryRun(ctx)
 	if code := api.CodeOf(err); code == api.CodeInvalid || code == api.CodeRejected {
 		return err
 	}

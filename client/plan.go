@@ -38,7 +38,22 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	if err := dep.beginPlan(); err != nil {
 		return Preview{}, err
 	}
-	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(what))
+	return dep.planAtLeader(ctx, what)
+}
+
+// planAtLeader sends the request of Apply to the leader as a plan, and adds the checks that only this machine can make.
+func (dep *Deployment) planAtLeader(ctx context.Context, what WhatIf) (Preview, error) {
+	data, err := dep.newDataPlan(ctx)
+	if err != nil {
+		return Preview{}, err
+	}
+	req := dep.applyRequest(what)
+	req.AwaitData = data.heldApps
+
+	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, req)
+	if err == nil {
+		err = dep.checkFilesAreHere(ctx, p.Hidden)
+	}
 	dep.dropRisksOfCopiedData(&p)
 	p.SetRisks(dep.risksOfPlan(p))
 	if err == nil && len(p.Refused) > 0 {
@@ -48,6 +63,18 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 		}
 	}
 	return withNonNilLists(p), err
+}
+
+// dryRun returns the plan of the whole deployment. The steps of an apply share one, up to the next commit.
+func (dep *Deployment) dryRun(ctx context.Context) (Preview, error) {
+	if dep.preview == nil {
+		p, err := dep.planAtLeader(ctx, WhatIf{})
+		if err != nil {
+			return p, err
+		}
+		dep.preview = &p
+	}
+	return *dep.preview, nil
 }
 
 // PlanFrom is like Plan, but plans against a snapshot of a mesh and contacts no agent. The snapshot comes from ganglion
@@ -111,10 +138,9 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	return withNonNilLists(p), err
 }
 
-// beginPlan rejects an empty input file if pruning is on, because that would delete every app of the group. It then reports
-// the images that have changed.
+// beginPlan rejects an empty input file, as Apply does. It then reports the images that have changed.
 func (dep *Deployment) beginPlan() error {
-	if dep.decl.Prune && dep.decl.Path != "" {
+	if dep.decl.Path != "" {
 		if err := dep.decl.checkNotEmpty("plan"); err != nil {
 			return err
 		}

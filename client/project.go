@@ -47,38 +47,6 @@ func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 	return get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
 }
 
-// readMeshForProject reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
-func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, error) {
-	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
-	if err != nil {
-		return nil, err
-	}
-	in, err := c.Declared(ctx, Selection{})
-	if err != nil {
-		return nil, err
-	}
-
-	mesh := &load.DeployedState{NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
-	mesh.Dev, mesh.BelowWriter = sets.Dev, sets.Level < state.WriterLevel
-	setOf := map[string]string{}
-	for _, a := range sets.Apps {
-		setOf[a.App] = a.Set
-	}
-	for _, spec := range in.Apps {
-		set, known := setOf[spec.Name]
-		if !known { // the app was declared between the two reads, so start over
-			return c.readMeshForProject(ctx)
-		}
-		mesh.AddApp(set, spec)
-	}
-
-	secrets, err := c.Secrets(ctx)
-	for _, x := range secrets {
-		mesh.SecretSets[x.Name] = x.OfSet
-	}
-	return mesh, err
-}
-
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a
 // Compose project into apps.
 func meshFromState(st *state.State) *load.DeployedState {

@@ -49,7 +49,7 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		}
 	}
 	// Let the hosts apply their restored settings first. That restarts the agents, and copies may depend on those settings.
-	if ChangesHosts(r.Changes) {
+	if changesHosts(r.Changes) {
 		if err := r.client.AwaitHostBlocks(ctx, timeout); err != nil {
 			return done, err
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -14,16 +13,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 )
 
-// StartSuccessors avoids downtime when new Compose services replace old ones. It applies the deployment without deleting
-// anything, and waits until the apps are ready. A later Apply deletes the old apps, which keep their routes and published
+// startSuccessors avoids downtime when new Compose services replace old ones. It applies the deployment without deleting
+// anything, and waits until the apps are ready. The final commit deletes the old apps, which keep their routes and published
 // ports until then. It does nothing if all apps have had a successful rollout already, or if old and new cannot run side by
 // side.
-func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duration) error {
+func (dep *Deployment) startSuccessors(ctx context.Context) error {
 	d := dep.decl
 	if !d.Prune || d.Project == nil || d.CopyData {
 		return nil
 	}
-	mesh, err := dep.client.fetchExistingApps(ctx)
+	mesh, err := dep.existingApps(ctx)
 	if err != nil {
 		return err
 	}
@@ -48,18 +47,19 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	}
 
 	// Dry-run the complete deployment, including its deletions, and start nothing if it would be refused.
-	whole, err := dep.Plan(ctx, WhatIf{})
+	whole, err := dep.dryRun(ctx)
 	if err == nil {
 		err = dep.acceptRisks(whole.Risks)
 	}
-	if err != nil || len(dep.kept) > 0 {
+	if err != nil || len(whole.Refused)+len(dep.kept) > 0 {
 		return err
 	}
 	first.decl.Accept, first.localRisks = dep.decl.Accept, nil
 
-	change, err := first.Apply(ctx)
+	dep.forgetAnswers()
+	change, err := first.commit(ctx)
 	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
-		return nil // The leader rejects running old and new apps side by side. Let the later Apply try the deployment in a single step.
+		return nil // The leader rejects running old and new apps side by side. Let the final commit try the deployment in a single step.
 	} else if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	versions := maps.Clone(change.Response.Versions)
 	maps.DeleteFunc(versions, func(app, _ string) bool { return mesh.stopped[app] }) // do not wait for stopped apps; the caller starts them after Apply
 	if change, err = newChange(dep.client, change.Response, nil, applyWaitCondition(versions, longestDeadline(d.Intents))); err == nil {
-		_, err = change.Wait(ctx, timeout)
+		_, err = change.Wait(ctx, d.Timeout)
 	}
 	if err != nil {
 		return fmt.Errorf("%w; nothing was pruned, and %s runs on", err, phrase.List(leaving))
@@ -111,11 +111,15 @@ func (dep *Deployment) hasAppThatNeverWorked(ctx context.Context, existing exist
 		if existing.isNewOrAwaitingData(app.Name) {
 			return true, nil
 		}
-		history, err := dep.client.History(ctx, app.Name)
-		if err != nil {
-			return false, err
+		worked, known := existing.worked[app.Name]
+		if !known {
+			history, err := dep.client.History(ctx, app.Name)
+			if err != nil {
+				return false, err
+			}
+			worked = slices.ContainsFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) })
 		}
-		if !existing.stopped[app.Name] && !slices.ContainsFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) }) {
+		if !worked && !existing.stopped[app.Name] {
 			return true, nil
 		}
 	}

@@ -59,7 +59,7 @@ func (dep *Deployment) acceptPrune(ctx context.Context) error {
 	if !dep.decl.Prune || dep.decl.PartVolumes || slices.Contains(dep.decl.Accept, api.RiskPruneData) {
 		return nil
 	}
-	preview, err := dep.Plan(ctx, WhatIf{})
+	preview, err := dep.dryRun(ctx)
 	if err != nil {
 		return err
 	}

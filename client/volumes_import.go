@@ -63,32 +63,6 @@ func (dep *Deployment) volumeTransfers() (list []volumeTransfer, unmatched []unm
 	return list, unmatched
 }
 
-// existingApps describes the apps that the mesh already has.
-type existingApps struct {
-	specs        map[string]intent.App
-	stopped      map[string]bool
-	awaitingData []string // apps that are still stopped because an import of volume data was interrupted
-}
-
-func (c *Client) fetchExistingApps(ctx context.Context) (existingApps, error) {
-	mesh := existingApps{specs: map[string]intent.App{}, stopped: map[string]bool{}}
-	declared, err := c.Declared(ctx, Selection{})
-	if err != nil {
-		return mesh, err
-	}
-	for _, a := range declared.Apps {
-		mesh.specs[a.Name] = a
-	}
-	list, err := c.Apps(ctx)
-	for _, st := range list {
-		mesh.stopped[st.App] = st.State == topology.AppStopped
-		if st.AwaitsData {
-			mesh.awaitingData = append(mesh.awaitingData, st.App)
-		}
-	}
-	return mesh, err
-}
-
 func (a existingApps) hasVolume(app, volume string) bool {
 	_, exists := a.specs[app].Volumes[volume]
 	return exists
@@ -157,7 +131,7 @@ func (dep *Deployment) newDataPlan(ctx context.Context) (plan dataPlan, _ error)
 		}
 	}
 
-	mesh, err := dep.client.fetchExistingApps(ctx)
+	mesh, err := dep.existingApps(ctx)
 	if err != nil {
 		return plan, err
 	}
@@ -195,10 +169,16 @@ func (dep *Deployment) checkedDataPlan(ctx context.Context) (dataPlan, error) {
 	if err := dep.checkNoContainerUses(ctx, all, plan.services); err != nil {
 		return plan, fmt.Errorf("apply: copy data: %w", err)
 	}
-	if err := all.Check(ctx); err != nil {
-		return plan, api.Invalidf("apply: copy data: %w", withRootHint(terminalSafeError{err}))
+	return plan, plan.checkReadable(ctx)
+}
+
+func (plan dataPlan) checkReadable(ctx context.Context) error {
+	for _, t := range plan.toCopy {
+		if err := slices.Concat(t.copies...).Check(ctx); err != nil {
+			return api.Invalidf("apply: copy data: %w", withRootHint(terminalSafeError{err}))
+		}
 	}
-	return plan, nil
+	return nil
 }
 
 func (dep *Deployment) checkNoContainerUses(ctx context.Context, content docker.VolumeSources, services []string) error {
@@ -210,8 +190,8 @@ func (dep *Deployment) checkNoContainerUses(ctx context.Context, content docker.
 	return nil
 }
 
-// notePlannedData tells the user which local files Apply would import into volumes. Unlike Apply, it does not fail if a
-// Docker or podman container is using those files.
+// notePlannedData tells the user which local files Apply would import into volumes. It fails if they cannot be read.
+// Unlike Apply, it does not fail if a container or a unit is using them, because users stop those only after the plan.
 func (dep *Deployment) notePlannedData(ctx context.Context) error {
 	plan, err := dep.newDataPlan(ctx)
 	for _, t := range plan.toCopy {
@@ -220,7 +200,7 @@ func (dep *Deployment) notePlannedData(ctx context.Context) error {
 	for _, t := range plan.existing {
 		dep.client.noteVolumeExists(t)
 	}
-	return err
+	return cmp.Or(err, plan.checkReadable(ctx))
 }
 
 func (c *Client) noteVolumeExists(t volumeTransfer) {

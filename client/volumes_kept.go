@@ -40,7 +40,7 @@ func (dep *Deployment) appsAwaitingKeptData(ctx context.Context) ([]string, erro
 	if len(dep.kept) == 0 {
 		return nil, nil
 	}
-	mesh, err := dep.client.fetchExistingApps(ctx)
+	mesh, err := dep.existingApps(ctx)
 	var transfers []volumeTransfer
 	for _, k := range dep.kept {
 		transfers = append(transfers, volumeTransfer{app: k.Copy.App})

@@ -82,6 +82,25 @@ func (n *Node) RequireFeatureLevel(ctx context.Context, cmd state.Command) error
 	return n.ensureMeshLevel(ctx, n.State().FillInComputedFields(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
 }
 
+// CheckFeatureLevel returns the error of RequireFeatureLevel, but does not raise the mesh level.
+func (n *Node) CheckFeatureLevel(ctx context.Context, cmd state.Command) error {
+	release, st := n.machine.release, n.State()
+	if st.FeatureLevel() >= release.Level {
+		return nil
+	}
+	cmd = st.FillInComputedFields(cmd)
+	below := n.BelowFloor(st)
+	if below == nil && release.CheckCommand(cmd, st.FeatureLevel()) == nil {
+		return nil
+	}
+
+	usable := n.UsableFeatureLevel(ctx)
+	if below != nil && !cmd.AllowedBelowFloor() && usable < release.Floor {
+		return below
+	}
+	return release.CheckCommand(cmd, usable)
+}
+
 // ensureMeshLevel raises the mesh level if the command requires it. It returns an error if some server does not
 // support the required level. A server may just have been upgraded, so it first waits until the servers' levels have been
 // read later than freshAfter, or until the timeout.

@@ -178,5 +178,12 @@ func TestRaftCommandIsRefusedUnlessAllVotersSupportItsNewestField(t *testing.T) 
 		if err := put(t.Context(), n, "new", "field"); !errors.As(err, new(*state.FeatureTooNewError)) || n.State().FeatureLevel() != 0 {
 			t.Errorf("the mesh is at level %d: %v", n.State().FeatureLevel(), err)
 		}
+
+		for role, tooNew := range map[string]bool{"field": true, "": false} {
+			err := n.CheckFeatureLevel(t.Context(), state.Command{PutToken: &state.PutToken{ID: "new", Role: role}})
+			if (err != nil) != tooNew || n.State().FeatureLevel() != 0 {
+				t.Errorf("after the check of role %q, the mesh is at level %d: %v", role, n.State().FeatureLevel(), err)
+			}
+		}
 	})
 }

@@ -1,5 +1,7 @@
 package api
 
+import "github.com/ganglion-mesh/ganglion/intent"
+
 // Sets is the answer of GET /v1/sets.
 type Sets struct {
 	Apps []SetApp `json:"apps"` // the apps with their sets, sorted by app name
@@ -11,6 +13,24 @@ type Sets struct {
 	Level       uint `json:"level,omitempty"`        // the highest mesh level that all voters support
 	OwnNetworks bool `json:"own_networks,omitempty"` // whether any host can give a copy its own network
 	Dev         bool `json:"dev,omitempty"`          // whether the mesh was created by ganglion dev
+
+	// An apply reads these with the same request. The leader fills them in for deployed=true and images=true.
+	Deployed *Deployed `json:"deployed,omitempty"`
+	Images   *Images   `json:"images,omitempty"`
+}
+
+// Deployed describes the apps and secrets that a mesh has.
+type Deployed struct {
+	Apps       []DeployedApp     `json:"apps"`
+	SecretSets map[string]string `json:"secret_sets"` // the set of each secret; "" if it has none
+}
+
+// DeployedApp is a declared app.
+type DeployedApp struct {
+	Spec       intent.App `json:"spec"`
+	Stopped    bool       `json:"stopped,omitempty"`
+	AwaitsData bool       `json:"awaits_data,omitempty"` // the app is stopped until its first files are copied
+	Worked     bool       `json:"worked,omitempty"`      // a rollout in its history has succeeded
 }
 
 // SetApp says which project an app belongs to, and its service name there. A project, or "set", is a group of apps that are

@@ -323,3 +323,23 @@ func TestOutputOfANondeterministicLiveProgramIsNotApplied(t *testing.T) {
 		}
 	})
 }
+
+func TestLiveProgramIsRefusedWhatApplyRefuses(t *testing.T) {
+	app := App("worker", 1)
+	app.Mounts = map[string]intent.Mount{"/music": {Host: "/opt/music"}}
+	program := inProcess(func(_ string, m *intent.Mesh, _ intent.View) { m.App(app) })
+	Run(t, Config{Hosts: 1, Seed: 1, RunProgram: program}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		const refusal = "no host allows its mounts"
+		rehearsal := api.LivePlanRequest{Set: "infra", Intents: &intent.Intents{Apps: []intent.App{app}}}
+		if err := m.Leader().Post(t.Context(), "/v1/live-plan", nil, rehearsal, nil); !strings.Contains(fmt.Sprint(err), refusal) {
+			t.Errorf("the plan: %v", err)
+		}
+
+		applyLive(t, m, intent.LiveLimits{})
+		awaitHold(m, topology.HoldFailed, refusal)
+		if st := liveStatus(m); len(st.Versions) > 0 {
+			t.Errorf("%+v", st)
+		}
+	})
+}

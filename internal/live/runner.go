@@ -37,8 +37,10 @@ type Config struct {
 	Reports   HostReportSource
 	Artifacts *artifact.Store
 	Packages  *packages.Manager
-	// Permit returns an error for intents that an operator may not declare.
-	Permit func(api.Operator, *state.State, intent.Intents) error
+	// Rights returns the rights with which a program acts. It fails if they have ended.
+	Rights func(*state.State, state.Program) (topology.Rights, error)
+	// Admit checks a program's change as an apply with those rights, and returns the command to commit.
+	Admit func(context.Context, *state.State, state.Program, state.PutIntents) (state.Command, error)
 	// Run replaces the sandbox, for tests in virtual time.
 	Run    func(program, view []byte) ([]byte, error)
 	Logger *slog.Logger

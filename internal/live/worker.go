@@ -143,10 +143,10 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 		_ = w.commit(ctx, state.Command{SetProgram: &expire}) // the next step tries again
 	}
 
-	op, err := operatorOf(st, p)
+	rights, err := w.runner.cfg.Rights(st, p)
 	var missingInputReasons map[intent.Read]string
 	if err == nil {
-		missingInputReasons, err = w.rerunIfInputChanged(ctx, st, p, op.Rights)
+		missingInputReasons, err = w.rerunIfInputChanged(ctx, st, p, rights)
 	}
 	if err != nil {
 		w.governor.ResetScaleDownTimers()
@@ -158,13 +158,13 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 	if labels, ok := decide.ChangedLabels(st, obs, w.last.Output.Reads); ok {
 		_ = w.commit(ctx, state.Command{RecordLabels: &labels}) // the next step tries again
 	}
-	if r, ok := w.inputAwaitingFirstValue(obs, op.Rights); ok {
+	if r, ok := w.inputAwaitingFirstValue(obs, rights); ok {
 		w.governor.ResetScaleDownTimers()
 		w.updateStatus(ctx, decide.AllowedChanges{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: decide.DescribeMissingInput(r, missingInputReasons[r])}}})
 		return staleApprovalError(w.set)
 	}
 
-	v, err := w.decideAndCommit(ctx, op, request)
+	v, err := w.decideAndCommit(ctx, request)
 	v.Holds = w.appendScrapeFailure(append(v.Holds, w.missingInputBlockReasons(missingInputReasons)...))
 	w.updateStatus(ctx, v)
 	return err
@@ -179,17 +179,6 @@ func blockReasonFromError(err error) topology.Hold {
 		return topology.Hold{Kind: topology.HoldFlips, Why: err.Error()}
 	}
 	return topology.Hold{Kind: topology.HoldFailed, Why: decide.OneLine(err.Error())}
-}
-
-// operatorOf returns the operator with whose rights a program acts.
-func operatorOf(state *state.State, p state.Program) (api.Operator, error) {
-	if p.Token == "" {
-		return api.Operator{Rights: topology.Rights{Can: topology.CanWrite}}, nil
-	}
-	if t, ok := state.Token(p.Token); ok && t.IsOperatorToken() && !t.Expired(time.Now()) {
-		return admit.OperatorOf(state, t), nil
-	}
-	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }
 
 // maxRunsPerIteration limits how often a program is run in one iteration. A second run is needed when the first one asks for metrics
@@ -354,7 +343,7 @@ func (w *programWorker) appendScrapeFailure(blockReasons []topology.Hold) []topo
 }
 
 // decideAndCommit checks the program's latest output against the safety limits, and commits the part that they allow.
-func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, request approvalRequest) (decide.AllowedChanges, error) {
+func (w *programWorker) decideAndCommit(ctx context.Context, request approvalRequest) (decide.AllowedChanges, error) {
 	state := w.node.State()
 	p, ok := state.Program(w.set)
 	if !ok || p.Applied != w.applied || state.Revision() == w.decidedRevision {
@@ -373,7 +362,7 @@ func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, re
 		return v, staleApprovalError(w.set)
 	}
 
-	err := w.checkAndCommit(ctx, state, op, *v.Put)
+	err := w.checkAndCommit(ctx, state, p, *v.Put)
 	if err == nil || errors.Is(err, consensus.ErrUnknownOutcome) {
 		w.governor.RecordCommit(v, time.Now())
 	}
@@ -397,36 +386,12 @@ func (r *refusedError) Error() string { return "its output is refused: " + r.err
 
 // checkAndCommit commits the declarations that a program has generated. They must pass the same permission and validity
 // checks as those that a user applies by hand.
-func (w *programWorker) checkAndCommit(ctx context.Context, st *state.State, op api.Operator, put state.PutIntents) (err error) {
-	if err := w.runner.cfg.Permit(op, st, put.Intents); err != nil {
+func (w *programWorker) checkAndCommit(ctx context.Context, st *state.State, p state.Program, put state.PutIntents) error {
+	cmd, err := w.runner.cfg.Admit(ctx, st, p, put)
+	if err != nil {
 		return &refusedError{err}
 	}
-	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Covers(key) }); i >= 0 {
-		return &refusedError{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
-	}
-	for _, key := range put.Live.Remove {
-		app, _ := st.App(key)
-		if _, saved := app.Spec.Backup(); saved && op.Scoped() {
-			return &refusedError{fmt.Errorf("remove %s, which would end its backup: operator %s may only %s", key, op.Name, op.Rights)}
-		}
-	}
-
-	if put.Far, err = admit.Far(put.Intents); err != nil {
-		return &refusedError{err}
-	}
-	if why := state.CheckDependencies(st, put); why != nil {
-		return &refusedError{why}
-	}
-
-	put.At = time.Now().Unix()
-	cmd := state.Command{PutIntents: &put, By: "live/" + w.set}
-	if _, res := st.Apply(st.Revision()+1, cmd); res.Err != nil { // dry run first, or a refused command would enter the Raft log at every poll
-		return &refusedError{res.Err}
-	}
-	if why := st.CheckGrowth(cmd); why != nil {
-		return &refusedError{why}
-	}
-	put.Live.Decision.Record = w.last.Encode()
+	cmd.PutIntents.Live.Decision.Record = w.last.Encode()
 	return w.commit(ctx, cmd)
 }
 

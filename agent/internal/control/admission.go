@@ -42,7 +42,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 		return a, err
 	}
 	if err := cmp.Or(api.CheckAccept(req.Accept), tx.caller.CheckDeclarations(st, req, intents), checkProjectTakeover(st, req),
-		CheckPortAndAddressConflicts(st, ctl.pool.Members, intents)); err != nil {
+		checkPortAndAddressConflicts(st, ctl.pool.Members, intents)); err != nil {
 		return a, err
 	}
 

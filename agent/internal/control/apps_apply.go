@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -22,15 +21,22 @@ func (ctl *Control) apply(ctx context.Context, tx *transaction, req api.ApplyReq
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
-	if err := checkNotOwnedByLiveProgram(tx.caller, st, "apply", req.Set, state.KeysOf(req.Intents)...); err != nil {
-		return api.ApplyResponse{}, err
-	}
-	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
-	admitted, err := ctl.admit(ctx, tx, st, req)
+	admitted, err := ctl.admitApply(ctx, tx, st, req)
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
 	return ctl.commitAdmitted(ctx, tx, st, req, admitted)
+}
+
+// admitApply is admit for the declarations of a user. An apply commits its result, and a plan previews it.
+func (ctl *Control) admitApply(ctx context.Context, tx *transaction, st *state.State, req api.ApplyRequest) (admittedRequest, error) {
+	if err := checkNotOwnedByLiveProgram(tx.caller, st, "apply", req.Set, state.KeysOf(req.Intents)...); err != nil {
+		return admittedRequest{}, err
+	}
+	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
+	admitted, err := ctl.admit(ctx, tx, st, req)
+	admitted.put.Intents = admitted.put.WithSecretVersionsPinned(st) // to the values that the request brings
+	return admitted, err
 }
 
 // redeclare commits stored apps again, with another count or other versions of secrets. st must come from the transaction.
@@ -53,7 +59,6 @@ func (ctl *Control) commitAdmitted(
 		if err := ctl.encryptSecrets(ctx, st, admitted.put.Secrets, req.Secrets); err != nil {
 			return api.ApplyResponse{}, err
 		}
-		admitted.put.Intents = admitted.put.WithSecretVersionsPinned(st)
 	}
 	put, intents := admitted.put, admitted.put.Intents
 	put.Expect, put.At = map[string]uint64{}, time.Now().Unix()
@@ -136,10 +141,7 @@ func (ctl *Control) plan(ctx context.Context, tx *transaction, req api.ApplyRequ
 	if err != nil {
 		return topology.Preview{}, err
 	}
-	if err := checkNotOwnedByLiveProgram(tx.caller, st, "apply", req.Set, state.KeysOf(req.Intents)...); err != nil {
-		return topology.Preview{}, err
-	}
-	admitted, err := ctl.admit(ctx, tx, st, req)
+	admitted, err := ctl.admitApply(ctx, tx, st, req)
 	if err = cmp.Or(err, checkHostsExist(st, slices.Concat(req.Lose, req.Drain))); err != nil {
 		return topology.Preview{}, err
 	}
@@ -147,18 +149,18 @@ func (ctl *Control) plan(ctx context.Context, tx *transaction, req api.ApplyRequ
 		obs = tx.observe(st)
 	}
 	obs.Freeze = tx.observe(st).Freeze // a plan shows what the mesh would do by itself, and a freeze holds that back
-	return ctl.preview(ctx, tx.caller, st, obs, req, admitted)
+	return ctl.preview(ctx, tx, st, obs, req, admitted)
 }
 
 // preview simulates an admitted request.
 func (ctl *Control) preview(
-	ctx context.Context, caller rights.Caller, st *state.State, obs state.Observations, req api.ApplyRequest, admitted admittedRequest,
+	ctx context.Context, tx *transaction, st *state.State, obs state.Observations, req api.ApplyRequest, admitted admittedRequest,
 ) (topology.Preview, error) {
-	scenario := state.WhatIf{Lose: req.Lose, Drain: req.Drain, Voters: ctl.voterNames()}
+	caller, scenario := tx.caller, state.WhatIf{Lose: req.Lose, Drain: req.Drain, Voters: ctl.voterNames()}
 	if put := admitted.put; !put.Intents.Empty() || put.Prune {
-		put.Intents, scenario.Put = state.DisambiguateCronDays(put.Intents), &put
-		if why := st.CheckGrowth(state.Command{PutIntents: &put}); why != nil {
-			return topology.Preview{}, mesh.Rejection(why)
+		scenario.Put = &put
+		if err := tx.rehearse(ctx, st, state.Command{PutIntents: &put}); err != nil {
+			return topology.Preview{}, err
 		}
 	}
 

@@ -163,6 +163,39 @@ func (ctl *Control) approveProgramChange(ctx context.Context, tx *transaction, r
 	return ctl.getProgram(ctx, tx, req.Name)
 }
 
+// AdmitProgramChange checks a change that a live program has proposed, as an apply by the user who deployed the program. It
+// returns the command to commit.
+func (ctl *Control) AdmitProgramChange(ctx context.Context, st *state.State, p state.Program, put state.PutIntents) (state.Command, error) {
+	caller, err := rights.CallerOfProgram(st, p, time.Now())
+	if err != nil {
+		return state.Command{}, err
+	}
+	if err := caller.CheckRemovals(st, put.Live.Remove); err != nil {
+		return state.Command{}, err
+	}
+	tx := ctl.begin(caller)
+	admitted, err := ctl.admitProgramOutput(ctx, tx, st, p.Set, put.Intents)
+	if err != nil {
+		return state.Command{}, err
+	}
+
+	put.Far, put.At = admitted.put.Far, time.Now().Unix()
+	cmd := state.Command{PutIntents: &put, By: "live/" + p.Set}
+	if why := state.CheckDependencies(st, put); why != nil {
+		return cmd, mesh.Rejection(why)
+	}
+	if _, res := st.Apply(st.Revision()+1, cmd); res.Err != nil { // a refused command would otherwise enter the log at every poll
+		return cmd, mesh.Rejection(res.Err)
+	}
+	return cmd, tx.rehearse(ctx, st, cmd)
+}
+
+// admitProgramOutput is admit for the declarations of a live program. The limits of the program decide about those that
+// belong to another set.
+func (ctl *Control) admitProgramOutput(ctx context.Context, tx *transaction, st *state.State, set string, intents intent.Intents) (admittedRequest, error) {
+	return ctl.admit(ctx, tx, st, api.ApplyRequest{Intents: intents, Set: set, Take: true})
+}
+
 // ProgramRun selects one run of a live program.
 type ProgramRun struct {
 	Set string
@@ -247,7 +280,7 @@ func (ctl *Control) planProgram(ctx context.Context, tx *transaction, req api.Li
 		end.State, end.Obs = st, obs
 		out.Holds = []topology.Hold{{Kind: topology.HoldGate, Why: "it runs only on a leader"}}
 	case req.Intents != nil && end.Err == nil:
-		if scenario.Put, out.Holds, err = ctl.previewProgramOutput(tx.caller, st, end.Obs, req); err != nil {
+		if scenario.Put, out.Holds, err = ctl.previewProgramOutput(ctx, tx, st, end.Obs, req); err != nil {
 			return api.LivePlan{}, err
 		}
 		end = planner.SimulateChanges(st, obs, scenario)
@@ -264,25 +297,22 @@ func (ctl *Control) planProgram(ctx context.Context, tx *transaction, req api.Li
 // previewProgramOutput computes the declarations that a live program's output would eventually lead to, ignoring waits such as a
 // scale-down delay. It also returns the reasons why any part of the output would be blocked.
 func (ctl *Control) previewProgramOutput(
-	caller rights.Caller, st *state.State, obs state.Observations, req api.LivePlanRequest,
+	ctx context.Context, tx *transaction, st *state.State, obs state.Observations, req api.LivePlanRequest,
 ) (*state.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(syntax.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
-	if !caller.MayAccessLiveProgram(st, req.Set) {
-		return nil, nil, caller.OutOfScope("plan live program " + req.Set)
+	if !tx.caller.MayAccessLiveProgram(st, req.Set) {
+		return nil, nil, tx.caller.OutOfScope("plan live program " + req.Set)
 	}
-	intents, err := admit.CheckIntents(*req.Intents)
+	admitted, err := ctl.admitProgramOutput(ctx, tx, st, req.Set, *req.Intents)
 	if err != nil {
-		return nil, nil, err
-	}
-	if err := caller.CheckDeclarations(st, api.ApplyRequest{Set: req.Set}, intents); err != nil {
 		return nil, nil, err
 	}
 
 	v := new(decide.ChangeLimiter).FilterChanges(decide.ChangeRequest{
 		State: st, Obs: obs, Program: state.Program{ProgramSpec: state.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
-		Intents: intents, Partial: req.Partial, HasData: ctl.cfg.Programs.HasData(st), Rehearsal: true,
+		Intents: admitted.put.Intents, Partial: req.Partial, HasData: ctl.cfg.Programs.HasData(st), Rehearsal: true,
 	}, time.Now())
 	far, err := admit.Far(v.Target)
 	return &state.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err

@@ -21,10 +21,10 @@ type agentPort struct {
 	port        intent.Port // the port's address is in port.Publish
 }
 
-// CheckPortAndAddressConflicts rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
+// checkPortAndAddressConflicts rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
 // ganglion itself uses on any host; those ports are taken from gossip. The ingress must not be given an IP address that is
 // already in use.
-func CheckPortAndAddressConflicts(state *state.State, members func() []gossip.Member, intents intent.Intents) error {
+func checkPortAndAddressConflicts(state *state.State, members func() []gossip.Member, intents intent.Intents) error {
 	var used []agentPort
 	for _, app := range intents.Apps {
 		ports := app.EffectivePorts()

@@ -8,36 +8,79 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 )
 
-// getSets lists each app with the project, or set, that it was applied in. With withAbilities, the response also
-// says which features the mesh supports.
-func (ctl *Control) getSets(ctx context.Context, tx *transaction, withAbilities bool) (api.Sets, error) {
-	if !withAbilities {
-		state, err := tx.read(ctx)
-		if err != nil {
-			return api.Sets{}, err
-		}
-		return tx.caller.VisibleSets(state), nil
-	}
-	state, obs, err := ctl.observedState(ctx, tx)
+// SetsQuery selects the optional parts of api.Sets.
+type SetsQuery struct {
+	Able     bool // the features that the mesh supports
+	Deployed bool
+	Images   bool
+}
+
+// getSets lists each app with the project, or set, that it was applied in.
+func (ctl *Control) getSets(ctx context.Context, tx *transaction, q SetsQuery) (api.Sets, error) {
+	st, err := tx.read(ctx)
 	if err != nil {
 		return api.Sets{}, err
 	}
-	sets := tx.caller.VisibleSets(state)
+	sets := tx.caller.VisibleSets(st)
+	if q.Deployed {
+		if sets.Deployed, err = ctl.describeDeployed(ctx, tx, st); err != nil {
+			return api.Sets{}, err
+		}
+	}
+	if q.Images {
+		images, err := ctl.listImages(ctx, tx, None{})
+		if err != nil {
+			return api.Sets{}, err
+		}
+		sets.Images = &images
+	}
+	if q.Able {
+		err = ctl.addAbilities(ctx, tx, &sets)
+	}
+	return sets, err
+}
+
+// describeDeployed returns the apps and secrets that the caller may see.
+func (ctl *Control) describeDeployed(ctx context.Context, tx *transaction, st *state.State) (*api.Deployed, error) {
+	deployed := &api.Deployed{Apps: []api.DeployedApp{}, SecretSets: map[string]string{}}
+	for _, spec := range tx.caller.VisibleIntents(st.DeclarationsInSet("")).Apps {
+		app, _ := st.App(spec.Name)
+		line := api.DeployedApp{Spec: spec, Stopped: app.Stopped, AwaitsData: app.AwaitsData}
+		for _, h := range app.History {
+			line.Worked = line.Worked || h.Outcome == topology.OutcomeDone
+		}
+		deployed.Apps = append(deployed.Apps, line)
+	}
+
+	secrets, err := ctl.listSecrets(ctx, tx, None{})
+	for _, x := range secrets {
+		deployed.SecretSets[x.Name] = x.OfSet
+	}
+	return deployed, err
+}
+
+// addAbilities fills in the features that the mesh supports.
+func (ctl *Control) addAbilities(ctx context.Context, tx *transaction, sets *api.Sets) error {
+	state, obs, err := ctl.observedState(ctx, tx)
+	if err != nil {
+		return err
+	}
 	sets.Level, sets.OwnNetworks = state.FeatureLevel(), maySupportNetNamespaces(obs)
 	sets.Dev = state.MeshName() == admit.DevMesh &&
 		!slices.ContainsFunc(ctl.pool.Members(), func(m gossip.Member) bool { return !net.ParseIP(m.Addr).IsLoopback() })
 	if node := ctl.raft.Node(); node != nil {
 		if sets.Level = node.UsableFeatureLevel(ctx); !node.Status().Leader {
-			return api.Sets{}, &consensus.NotLeaderError{}
+			return &consensus.NotLeaderError{}
 		}
 	}
-	return sets, nil
+	return nil
 }
 
 // maySupportNetNamespaces reports whether some host may be able to give copies their own network. It is false only if hosts

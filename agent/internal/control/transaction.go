@@ -102,3 +102,20 @@ func (tx *transaction) commitWith(ctx context.Context, cmd state.Command, key st
 	}
 	return res, err
 }
+
+// rehearse returns the error with which commit would refuse cmd in the state st, and changes nothing. It leaves out the
+// policies for signatures and for root in images, because a plan lists their refusals.
+func (tx *transaction) rehearse(ctx context.Context, st *state.State, cmd state.Command) error {
+	node := tx.raft.Node()
+	if node == nil {
+		return &consensus.NotLeaderError{}
+	}
+	_, res := st.WithoutAdmissionPolicies().Apply(st.Revision()+1, cmd)
+	if res.Err == nil && !res.Changed { // such a command is not committed
+		return nil
+	}
+	if why := cmp.Or(res.Err, st.CheckGrowth(cmd)); why != nil {
+		return mesh.Rejection(why)
+	}
+	return node.CheckFeatureLevel(ctx, cmd)
+}

@@ -48,13 +48,8 @@ func (c Caller) CheckDeclarations(state *state.State, req api.ApplyRequest, inte
 		authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
 }
 
-// AuthorizeDeclarations refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
-func AuthorizeDeclarations(op api.Operator, state *state.State, intents intent.Intents) error {
-	return authorizeApplyRequest(op, state, api.ApplyRequest{}, intents)
-}
-
-// authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps. Unlike
-// AuthorizeDeclarations, it also considers the project that the request applies to, and the secret values that it carries.
+// authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps.
+// The intents must have been validated.
 func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyRequest, intents intent.Intents) error {
 	op = withRightsForNewApps(op, st, intents.Apps)
 	if !op.Scoped() {

@@ -28,7 +28,7 @@ func TestAppScopedOperatorCannotAddACertificate(t *testing.T) {
 		{"tls", "*.example.org"}:     false,
 		{"tls", ""}:                  false, // a user's secret with the name of the file
 	} {
-		if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{mail(use[0], use[1])}}); (err == nil) != allowed {
+		if err := authorizeApplyRequest(op, w.State, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{mail(use[0], use[1])}}); (err == nil) != allowed {
 			t.Errorf("%q: %v", use, err)
 		}
 	}

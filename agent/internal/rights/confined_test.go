@@ -242,7 +242,7 @@ func TestSettingForbidsRestrictedTokensToReferToOtherProjects(t *testing.T) {
 			}
 		}
 		declare := func(r Caller, apps ...intent.App) error { // as an apply and a live program do
-			return AuthorizeDeclarations(r.operatorIn(w.State), w.State, intent.Intents{Apps: apps})
+			return authorizeApplyRequest(r.operatorIn(w.State), w.State, api.ApplyRequest{}, intent.Intents{Apps: apps})
 		}
 		check("a reference", true, declare(ci, app("shop", "pay")))
 		check("after", true, declare(ci, app("shop", "", "pay")))

@@ -72,7 +72,7 @@ func TestEveryAppFieldIsAllowedOrRefusedForAnUnprivilegedToken(t *testing.T) {
 			in := intent.Intents{Apps: []intent.App{app()}}
 			setField(reflect.ValueOf(&in).Elem(), strings.Split(path, "."), value)
 			_, needsAdministrator := state.FindNewRepairConsent(w.State, in)
-			if needsAdministrator || AuthorizeDeclarations(op, w.State, in) != nil {
+			if needsAdministrator || authorizeApplyRequest(op, w.State, api.ApplyRequest{}, in) != nil {
 				return true
 			}
 		}

@@ -32,7 +32,7 @@ func TestAppScopedTokenCannotShareVolumesOrPlacementWithForeignApps(t *testing.T
 		"draw an app in":        {app("web", 1, granted, func(a *intent.App) { a.Place.With = []string{"own"} }), false},
 		"move by a rule":        {app("web", 1, granted, func(a *intent.App) { a.Place.Host = "h2" }), false},
 	} {
-		if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{c.app}}); (err == nil) != c.allowed {
+		if err := authorizeApplyRequest(op, w.State, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{c.app}}); (err == nil) != c.allowed {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -24,11 +24,11 @@ func TestAppScopedOperatorCannotTakeOverOtherRoutes(t *testing.T) {
 		plain("example.com", "/blog"): true, plain("new.example.com", "/"): true,
 		plain("example.com", "/login"): false, plain("www.bank.example", "/"): false, {Name: "new.example.com", TLS: "bank-pem"}: false,
 	} {
-		if err := AuthorizeDeclarations(op, state, intent.Intents{Apps: []intent.App{app("web", r)}}); (err == nil) != allowed {
+		if err := authorizeApplyRequest(op, state, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{app("web", r)}}); (err == nil) != allowed {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
-	if AuthorizeDeclarations(op, state, intent.Intents{Ingress: &intent.Ingress{}}) == nil {
+	if authorizeApplyRequest(op, state, api.ApplyRequest{}, intent.Intents{Ingress: &intent.Ingress{}}) == nil {
 		t.Error("the operator may declare the ingress")
 	}
 }

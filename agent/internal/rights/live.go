@@ -1,10 +1,14 @@
 package rights
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
 // MayAccessLiveProgram reports whether the caller may access the live program that manages a group of apps. The caller
@@ -26,6 +30,29 @@ func (c Caller) CheckLiveProgram(st *state.State, set string, adopt []string) er
 	foreign := func(key string) bool { return !c.Rights().Covers(key) }
 	if !c.MayAccessLiveProgram(st, set) || slices.ContainsFunc(adopt, foreign) || c.Operator.Confined && !ownsProject(c.Operator, st, set) {
 		return c.OutOfScope("apply live program " + clip.Text(set))
+	}
+	return nil
+}
+
+// CallerOfProgram returns the caller as whom a live program acts: the holder of the token that applied it, or else an
+// administrator.
+func CallerOfProgram(st *state.State, p state.Program, now time.Time) (Caller, error) {
+	if p.Token == "" {
+		return Caller{Local: true}, nil
+	}
+	op, err := OperatorOfToken(st, p.Token, now)
+	if err != nil {
+		err = api.Errorf(api.CodeDenied, "it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
+	}
+	return Caller{Peer: trust.Peer{Role: trust.RoleToken, Host: p.Token}, Operator: op}, err
+}
+
+// CheckRemovals refuses to remove declarations, given by their keys, that the caller may not delete.
+func (c Caller) CheckRemovals(st *state.State, keys []string) error {
+	for _, key := range keys {
+		if err := cmp.Or(c.CheckCovers("remove", key), c.CheckAppRemoval(st, key)); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func TestAntiAffinityNeedsRightsOnBothApps(t *testing.T) {
 	w.Put(web("old"))
 	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"cache", "web"}}}
 	for other, allowed := range map[string]bool{"old": true, "cache": true, "db": false} {
-		if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web(other)}}); (err == nil) != allowed {
+		if err := authorizeApplyRequest(op, w.State, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{web(other)}}); (err == nil) != allowed {
 			t.Errorf("avoid %s: %v", other, err)
 		}
 	}
@@ -32,10 +32,10 @@ func TestOnlyAnOperatorOfAllAppsAddsAnExternalNetwork(t *testing.T) {
 	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	w.Put(web("old", true))
 	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}}}
-	if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {
+	if err := authorizeApplyRequest(op, w.State, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {
 		t.Error(err)
 	}
-	if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web("new", true)}}); api.CodeOf(err) != api.CodeDenied {
+	if err := authorizeApplyRequest(op, w.State, api.ApplyRequest{}, intent.Intents{Apps: []intent.App{web("new", true)}}); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("a new external network: %v", err)
 	}
 }

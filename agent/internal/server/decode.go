@@ -162,6 +162,10 @@ func reportChanges(in control.Input) (control.ReportDiff, error) {
 	return control.ReportDiff{ReportChanges: changes, Size: len(in.Body)}, err
 }
 
+func setsQuery(in control.Input) (control.SetsQuery, error) {
+	return control.SetsQuery{Able: isSet(in, "able"), Deployed: isSet(in, "deployed"), Images: isSet(in, "images")}, nil
+}
+
 func intentsQuery(in control.Input) (control.IntentsQuery, error) {
 	q := in.Query
 	return control.IntentsQuery{Set: q.Get("set"), Name: q.Get("name"), Version: q.Get("version")}, nil

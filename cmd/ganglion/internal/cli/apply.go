@@ -113,7 +113,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	a.cli.pushLog, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.isJSON()
 	a.source.Project.Prune = a.prune
 	d, err := a.cli.mesh().LoadWith(ctx, path, a.source.LoadOptions)
-	d.Prune, d.PartVolumes = a.prune, a.yes
+	d.Prune, d.PartVolumes, d.Detach, d.Timeout = a.prune, a.yes, a.detach, a.timeout
 	if err = cmp.Or(err, checkPrune("apply", d)); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
-	change, err := a.commitInSteps(ctx, dep)
+	change, err := dep.Apply(ctx)
 	if err != nil {
 		return err
 	}
@@ -144,31 +144,11 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
-	if !a.detach && client.ChangesHosts(change.Response.Changes) {
-		if err := a.cli.mesh().AwaitHostBlocks(ctx, a.timeout); err != nil {
-			return fmt.Errorf("apply: %w", err)
-		}
-	}
-	if err := a.startStoppedApps(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
+	if err := a.startStoppedApps(ctx, change.Response); err != nil || a.detach {
 		return err
 	}
 	defer a.warnOfUnencryptedLink(ctx, change.Response)
 	return a.awaitRollout(ctx, change, d.Intents)
-}
-
-// commitInSteps applies a deployment in a safe order. It first updates host settings. With --prune, it then starts new apps
-// while the old ones still run. Finally it commits the rest. --detach skips the first two steps, because they involve
-// waiting.
-func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
-	if !a.detach {
-		if err := dep.ApplyHosts(ctx, a.timeout); err != nil {
-			return nil, err
-		}
-		if err := dep.StartSuccessors(ctx, a.timeout); err != nil {
-			return nil, fmt.Errorf("apply: %w", err)
-		}
-	}
-	return dep.Apply(ctx)
 }
 
 // awaitsChoiceOfLink reports whether this apply makes the mesh choose its link, and waits long enough to learn the result.
@@ -227,6 +207,8 @@ func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.A
 	result, err := change.Wait(ctx, a.timeout)
 	if err != nil {
 		return fmt.Errorf("apply: %w", err)
+	} else if len(change.Response.Versions) == 0 {
+		return nil
 	}
 
 	waiting := a.cli.describeUnplacedCopies(ctx, result.Apps)

@@ -1,4 +1,4 @@
-package live
+package rights
 
 import (
 	"strings"
@@ -9,18 +9,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
+	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
 
-func TestProgramOfALimitedTokenCannotRemoveAnAppWithABackup(t *testing.T) {
+func TestProgramOfALimitedTokenRemovesNeitherABackupNorAForeignApp(t *testing.T) {
 	w := statetest.NewWorld(t)
 	w.Must(state.Command{PutSecret: &state.PutSecret{Name: "pw", Value: state.SecretValue{Version: 1, ID: "id"}}})
 	db := statetest.NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas"}}} })
 	in := intent.Intents{Apps: []intent.App{db}, BackupTargets: []intent.BackupTarget{{Name: "nas", Repository: "/nas", Password: "pw"}}}
 	w.Must(state.Command{PutIntents: &state.PutIntents{Intents: in.Normalize()}})
-	program := &programWorker{runner: &Runner{cfg: Config{Permit: func(api.Operator, *state.State, intent.Intents) error { return nil }}}}
-	op := api.Operator{Name: "ci", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"db"}}}
-	err := program.checkAndCommit(t.Context(), w.State, op, state.PutIntents{Live: &state.LiveStep{Remove: []string{"db"}}})
-	if err == nil || !strings.Contains(err.Error(), "would end its backup") {
-		t.Errorf("got %v", err)
+
+	caller := Caller{
+		Peer:     trust.Peer{Role: trust.RoleToken},
+		Operator: api.Operator{Name: "ci", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"db", "web"}}},
+	}
+	for app, refusal := range map[string]string{"db": "would end its backup", "other": "may only", "web": ""} {
+		if err := caller.CheckRemovals(w.State, []string{app}); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("remove %s: %v", app, err)
+		}
 	}
 }
