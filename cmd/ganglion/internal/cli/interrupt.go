@@ -18,9 +18,11 @@ const cleanupTime = 3 * time.Second
 // can end, such as a read of a FIFO, or a write to a full pipe. It prints nothing, because standard error may be that pipe.
 func (c *cli) exitAfterSignal(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
-		if time.Sleep(cleanupTime); !c.ownsProcesses.Load() {
-			os.Exit(exitFailed)
-		}
+		time.AfterFunc(cleanupTime, func() {
+			if !c.ownsProcesses.Load() {
+				os.Exit(exitFailed)
+			}
+		})
 	})
 }
 
