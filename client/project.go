@@ -115,7 +115,7 @@ func (c *Client) deleteAppsOfSet(ctx context.Context, set string, denial error) 
 }
 
 func (c *Client) warnOfLostProtection(resp api.ApplyResponse) {
-	for _, line := range resp.Unguarded {
+	for _, line := range api.TextsOf(resp.AllRisks(), api.RiskUnguarded) {
 		c.notifyf(NoticeWarning, "%s", line)
 	}
 }

@@ -65,10 +65,8 @@ func (dep *Deployment) startSuccessors(ctx context.Context) error {
 	}
 	dep.committedChanges = append(dep.committedChanges, change.Response.Changes...)
 	// The leader sends these warnings only once, so the later Apply could not show them.
-	for _, r := range change.Response.Risks {
-		if r.Kind == api.RiskUpdate {
-			dep.client.notifyf(NoticeWarning, "%s", r.Text)
-		}
+	for _, text := range api.TextsOf(change.Response.Risks, api.RiskClusterSize) {
+		dep.client.notifyf(NoticeWarning, "%s", text)
 	}
 
 	versions := maps.Clone(change.Response.Versions)

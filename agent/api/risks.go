@@ -68,6 +68,16 @@ func KindsOf(risks []Risk) (kinds []RiskKind) {
 	return kinds
 }
 
+// TextsOf returns the texts of the risks of one kind.
+func TextsOf(risks []Risk, kind RiskKind) (texts []string) {
+	for _, r := range risks {
+		if r.Kind == kind {
+			texts = append(texts, r.Text)
+		}
+	}
+	return texts
+}
+
 // AcceptFlag returns the flag of the command that accepts the risks.
 func AcceptFlag(risks ...Risk) string {
 	var words []string

@@ -19,7 +19,7 @@ const (
 	RiskBackupSetup   RiskKind = "backup-setup"
 	RiskUnguarded     RiskKind = "unguarded"
 	RiskPlainLink     RiskKind = "plain-link"
-	RiskUpdate        RiskKind = "disruptive-update"
+	RiskClusterSize   RiskKind = "cluster-size"
 	RiskUnknownPlace  RiskKind = "unknown-place"
 	RiskHostSetting   RiskKind = "host-setting"
 	RiskDangling      RiskKind = "dangling"
@@ -74,8 +74,8 @@ var riskRules = []RiskRule{
 		Summary: "Traffic of the apps between hosts is not encrypted, or may not be.",
 	},
 	{
-		Kind: RiskUpdate, list: func(r *ApplyResponse) *[]string { return &r.UpdateWarnings },
-		Summary: "An update stops the only copy of an app, or changes the members of a cluster.",
+		Kind: RiskClusterSize, list: func(r *ApplyResponse) *[]string { return &r.UpdateWarnings },
+		Summary: "An update changes the number of members of a cluster.",
 	},
 	{
 		Kind: RiskUnknownPlace, list: func(r *ApplyResponse) *[]string { return &r.UnknownLabels },

@@ -36,6 +36,7 @@ func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) Sim
 		preview.Changes = append(preview.Changes, state.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
 		preview.Parted, preview.Warnings = VolumesDetachedByApply(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
+		preview.Warnings = append(preview.Warnings, updateDowntimeWarnings(s, w.Put.Intents)...)
 		preview.Staged, preview.Ready = rulesNeedingStagedRollout(s, *w.Put), EstimateUpdateAvailability(s, obs, w)
 	}
 

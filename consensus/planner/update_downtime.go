@@ -8,10 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// UpdateDowntimeWarnings returns a warning for each app that users reach from outside, and whose update stops its only copy
+// updateDowntimeWarnings returns a warning for each app that users reach from outside, and whose update stops its only copy
 // before the next one starts. An app that declares update.order gets no warning, because its user has chosen the
-// order.
-func UpdateDowntimeWarnings(s *state.State, decls intent.Intents) (warnings []string) {
+// order. Only a plan shows it, because such an update is an ordinary one.
+func updateDowntimeWarnings(s *state.State, decls intent.Intents) (warnings []string) {
 	for _, spec := range decls.Apps {
 		app, exists := s.App(spec.Name)
 		exposed := len(spec.Routes) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(spec.Ports)), func(p intent.Port) bool { return p.Publish != "" })

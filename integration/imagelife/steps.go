@@ -61,7 +61,7 @@ func (a *app) reload(t *testing.T) {
 		return
 	}
 	was, value := a.copy.Pid, rand.Text()
-	_, err := a.try(strings.NewReader(value), "secret", "set", a.name)
+	_, err := a.try(strings.NewReader(value), "secret", "set", "--yes", a.name)
 	must(t, err)
 	a.awaitLog(t, a.reloaded)
 	if a.locate(t, 0); a.copy.Pid != was {
@@ -133,7 +133,7 @@ func (a *app) rollBack(t *testing.T) {
 }
 
 func (a *app) goBack(t *testing.T) {
-	a.ganglion(t, "rollback", a.name)
+	a.ganglion(t, "rollback", "--accept", "secret-change", a.name) // reload may have changed the secret since
 	a.version = ""
 	a.locate(t, a.copy.Pid)
 	a.answer(t, keepsVolumes)

@@ -271,7 +271,7 @@ func (r *replicas) restoreAnew() {
 		for _, app := range []string{"db-user", "db", "db-etcd"} {
 			r.ganglion("delete", app, "--yes")
 		}
-		r.ganglion("apply", shopDir+"/db.hcl")
+		r.ganglion("apply", shopDir+"/db.hcl", "--accept", "empty-start")
 		if r.onPrimary("SELECT to_regclass('orders')") != "" {
 			r.Error("the new cluster is not empty")
 		}

@@ -41,7 +41,7 @@ func Risks(st *state.State, obs state.Observations, put state.PutIntents) []api.
 		api.NewRisks(api.RiskUnknownPlace, "", append(unknown, UnknownPlaces(in, st)...)...),
 		api.NewRisks(api.RiskBackupSetup, "", BackupWarnings(in, st, obs)...),
 		api.NewRisks(api.RiskPlainLink, "", LinkWarnings(in, st)...),
-		api.NewRisks(api.RiskUpdate, "", append(planner.MemberWarnings(st, in), planner.UpdateDowntimeWarnings(st, in)...)...),
+		api.NewRisks(api.RiskClusterSize, "", planner.MemberWarnings(st, in)...),
 		api.NewRisks(api.RiskUnguarded, "", state.WarnIfAlertsOrBackupsEnd(st, changes)...))
 }
 

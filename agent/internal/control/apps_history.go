@@ -119,9 +119,5 @@ func addRollbackRisks(out *api.RollbackResponse, present, earlier intent.App, re
 		risks = append(risks, api.NewRisks(api.RiskVolumeFiles, p.App, p.DescribeHiddenFiles()+"; the files stay on their hosts")...)
 	}
 	out.AddRisks(api.Accepting(append(risks, admit.RollbackRisks(present, earlier)...), req.Accept, req.PartVolumes)...)
-	for _, r := range out.Risks {
-		if r.Kind == api.RiskSecretChange {
-			out.SecretWarnings = append(out.SecretWarnings, r.Text)
-		}
-	}
+	out.SecretWarnings = api.TextsOf(out.Risks, api.RiskSecretChange)
 }

@@ -241,7 +241,7 @@ func awaitDeleted(
 		fmt.Fprintf(c.out, "%s: deleted\n", name)
 	}
 	printKeptData(c.out, change.Response.Data)
-	printNotes(c, change.Response.Dangling)
+	printNotes(c, api.TextsOf(change.Response.AllRisks(), api.RiskDangling))
 	return nil
 }
 

@@ -297,7 +297,7 @@ func TestFirstApplyListsExistingDockerVolumes(t *testing.T) {
 
 		delete(e.env, "GANGLION_ENGINE")
 		os.Remove(filepath.Join(e.store, "denied"))
-		e.expect(0, "apply", left, "runs and is ready") // a script goes on
+		e.expect(0, "apply --accept engine-data", left, "runs and is ready")
 	})
 }
 
@@ -352,7 +352,12 @@ func TestDockerImportUsesTheDirectoryThatTheContainerMounts(t *testing.T) {
 				e.put("info", fmt.Sprintf(`{"Name": %q}`, c.engineHost))
 				e.put("volumes/uploads/1.jpg", "orders")
 				c.prepare(e)
-				e.expect(0, "apply --copy-data", c.says, "runs and is ready")
+				line := "apply --copy-data"
+				if strings.HasPrefix(c.says, "warning: ") {
+					e.expect(exitFailed, line, "say --accept engine-data")
+					line += " --accept engine-data"
+				}
+				e.expect(0, line, c.says, "runs and is ready")
 				want(e.t, "the upload", e.holds("shop-web", "uploads/1.jpg"), c.want)
 			})
 		})

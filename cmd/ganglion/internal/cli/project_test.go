@@ -93,7 +93,7 @@ func TestApplyRefusesADeclarationThatBelongsToAnotherProject(t *testing.T) {
 		expect(t, m, 0, "", app("db", ""), "apply - --set wiki --take")
 		wantApps(t, m, "wiki/db wiki/web")
 		expect(t, m, exitUsage, `app db of the same set has the service name "db" too`, app("other", "db"), "apply - --set wiki")
-		expect(t, m, 0, "", app("other", "db"), "apply - --set wiki --prune")
+		expect(t, m, 0, "", app("other", "db"), "apply - --set wiki --prune --accept other-project")
 	})
 }
 

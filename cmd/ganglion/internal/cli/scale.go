@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -51,7 +52,7 @@ func (s *scaleCmd) run(ctx context.Context, app string, n int) error {
 		return err
 	}
 
-	printWarnings(s.cli, change.Response.UpdateWarnings...)
+	printWarnings(s.cli, api.TextsOf(change.Response.AllRisks(), api.RiskClusterSize)...)
 	printChanges(s.cli, change.Response.Changes)
 	if s.detach {
 		return nil
