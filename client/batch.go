@@ -28,7 +28,6 @@ type Batch struct {
 type batchStep struct {
 	operation api.Operation
 	accept    func(answer json.RawMessage) error // fills in the operation's Change; nil if it has none
-	committed func()                             // called after the leader has committed the batch; may be nil
 }
 
 // NewBatch returns an empty batch. If its operations stand for a whole project, name the project. The leader then refuses
@@ -84,14 +83,6 @@ func (b *Batch) BackUp(target string) *Change[api.BackupResponse] {
 	return change
 }
 
-// Rollback adds the operation of Client.Rollback.
-func (b *Batch) Rollback(app string, req api.RollbackRequest) *Change[api.RollbackResponse] {
-	step, change := newStep(b.client, newOperation(api.BatchRollback, app, req), rollbackCondition)
-	step.committed = func() { b.client.warnOfPartedVolumes(change.Response.Parted) }
-	b.steps = append(b.steps, step)
-	return change
-}
-
 // Recover adds the operation of Client.Recover.
 func (b *Batch) Recover(target string, req api.RecoverRequest) *Change[api.RecoverResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchRecover, target, req),
@@ -135,9 +126,6 @@ func (b *Batch) send(ctx context.Context, dryRun bool) error {
 			if err := step.accept(resp.Results[i]); err != nil {
 				return fmt.Errorf("read the answer to %s: %w", step.operation, err)
 			}
-		}
-		if step.committed != nil && !dryRun {
-			step.committed()
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ func Risks(st *state.State, obs state.Observations, put state.PutIntents) []api.
 	risks = append(risks, keptDataRisks(st, obs, empty)...)
 	for _, app := range in.Apps {
 		stored, _ := st.App(app.Name)
-		risks = slices.Concat(risks, secretRisks(stored.Spec, app, put.Secrets), ProtectionRisks(stored.Spec, app))
+		risks = slices.Concat(risks, secretRisks(st, stored.Spec, app, put.Secrets), ProtectionRisks(stored.Spec, app))
 		if slices.ContainsFunc(changes, func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == app.Name }) {
 			risks = append(risks, WorkerRisks(st, obs, app)...)
 		}
@@ -122,12 +122,13 @@ func otherProjectRisks(st *state.State, put state.PutIntents) []api.Risk {
 
 // secretRisks returns the risks of an apply that gives an app with data another value of a secret. A database reads its
 // password from a variable only at its first start. given holds the values that come with the apply.
-func secretRisks(present, next intent.App, given map[string]state.SecretValue) (risks []api.Risk) {
+func secretRisks(st *state.State, present, next intent.App, given map[string]state.SecretValue) (risks []api.Risk) {
 	if !spec.WritesData(next) {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(present.Secrets)) {
 		_, isGiven := given[name]
+		stored, _ := state.SecretsOf(st).Get(name)
 		switch {
 		case next.Service != "" && emptiesSecret(present, next, name):
 			risks = append(risks, api.NewRisks(api.RiskSecretChange, next.Name,
@@ -138,6 +139,9 @@ func secretRisks(present, next intent.App, given map[string]state.SecretValue) (
 				fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset", name, next.Name))...)
 		case isGiven:
 			risks = append(risks, api.NewRisks(api.RiskSecretChange, next.Name, describeSecretChange(present, next, name)+"; to keep that, apply with the present value")...)
+		case stored.Owner() != "" || next.Secrets[name].Version < present.Secrets[name].Version:
+			risks = append(risks, api.NewRisks(api.RiskSecretChange, next.Name,
+				fmt.Sprintf("%s; to keep that, first run ganglion secret rollback %s --to v%d", describeSecretChange(present, next, name), name, present.Secrets[name].Version))...)
 		default: // a user has stored the value, and the manual says that the next apply rolls it out
 			risks = append(risks, api.NewRisks(api.RiskSecretRollout, "",
 				fmt.Sprintf("%s; to go back, run ganglion secret rollback %s --to v%d", describeSecretChange(present, next, name), name, present.Secrets[name].Version))...)

@@ -77,17 +77,17 @@ func TestRefusedRollbackOfAProjectChangesNothing(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		const uploads = "volumes: [uploads:/up]"
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", uploads))
+		expect(t, m, 0, "", "", "apply --accept secret-change "+shopWithPassword(t, "PASSWORD=second", uploads))
 		writeFile(t, filepath.Join(m.Hosts[0].CopyDir("shop-web/0"), "volumes/uploads/photo"), "a photo")
 		virtual.Sleep(2 * time.Minute) // the host reports that the volume has files
 
 		keepsProcesses(t, m, "shop-db shop-web", func() {
-			expect(t, m, 1, "say --yes", "", "rollback shop/")
+			expect(t, m, 1, "say --yes", "", "rollback shop/ --accept secret-change")
 			expect(t, m, 0, "nothing to change", "", "apply "+shopWithPassword(t, "", uploads))
 		})
 		wantPassword(t, m, "second", "shop-db", "shop-web")
 
-		expect(t, m, 0, `parted from files of its volume "uploads"`, "", "rollback shop/ --yes")
+		expect(t, m, 0, `parted from files of its volume "uploads"`, "", "rollback shop/ --yes --accept secret-change")
 		wantPassword(t, m, "first", "shop-db", "shop-web")
 	})
 }
@@ -96,13 +96,13 @@ func TestRollbackAsksBeforeChangingADatabasePassword(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		const warning = "the data of shop-db may depend on the present one"
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", ""))
+		expect(t, m, 0, "", "", "apply --accept secret-change "+shopWithPassword(t, "PASSWORD=second", ""))
 		keepsProcesses(t, m, "shop-db shop-web", func() {
 			if code, out := sayNo(t, m, "rollback", "shop/"); code == 0 || !strings.Contains(out, warning) {
 				t.Errorf("exit %d:\n%s", code, out)
 			}
 		})
-		expect(t, m, 0, warning, "", "rollback shop/") // a script goes on
+		expect(t, m, 0, warning, "", "rollback shop/ --accept secret-change")
 		wantPassword(t, m, "first", "shop-db", "shop-web")
 	})
 }
@@ -111,7 +111,7 @@ func TestRollbackAsksBeforeChangingADatabasePassword(t *testing.T) {
 func TestApplyAsksBeforeRevertingADatabasePassword(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", ""))
+		expect(t, m, 0, "", "", "apply --accept secret-change "+shopWithPassword(t, "PASSWORD=second", ""))
 		m.Post("/v1/secrets/shop-password", api.SetSecretRequest{Rollback: true, NoRollout: true}, nil)
 
 		keepsProcesses(t, m, "shop-db shop-web", func() {
@@ -131,7 +131,7 @@ func TestApplyAsksBeforeRevertingADatabasePassword(t *testing.T) {
 func TestPipelineRollsBackAProjectWholeOrNotAtAll(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
-		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", "working_dir: /srv"))
+		expect(t, m, 0, "", "", "apply --accept secret-change "+shopWithPassword(t, "PASSWORD=second", "working_dir: /srv"))
 
 		ofWeb := m.Login(api.TokenRequest{Can: topology.CanWrite, Apps: []string{"shop-web"}})
 		ofApps := m.Login(api.TokenRequest{Can: topology.CanWrite, Apps: []string{"shop-db", "shop-web"}})
@@ -140,7 +140,7 @@ func TestPipelineRollsBackAProjectWholeOrNotAtAll(t *testing.T) {
 			expectAs(t, ofApps, 1, "roll back secret shop-password", "rollback shop/")
 		})
 
-		expectAs(t, m.Login(api.TokenRequest{Can: topology.CanWrite, Set: "shop"}), 0, "secret shop-password goes back", "rollback shop/")
+		expectAs(t, m.Login(api.TokenRequest{Can: topology.CanWrite, Set: "shop"}), 0, "secret shop-password goes back", "rollback shop/ --accept secret-change")
 		wantPassword(t, m, "first", "shop-db", "shop-web")
 	})
 }

@@ -123,7 +123,7 @@ func TestRollbackNamesBothVersions(t *testing.T) {
 		},
 	} {
 		f := newFakeAgent(t)
-		f.answerBatch(tc.answer)
+		f.answer("POST /v1/apps/web/rollback", tc.answer)
 		f.answer("GET /v1/status", steady)
 		got := f.run("rollback", "web")
 		if got.code != 0 {

@@ -46,9 +46,9 @@ func TestDataOfADeletedAppCanBeRestored(t *testing.T) {
 
 		db.Place.Host = "h2"
 		restore := "volume restore db/0 " + id
-		expect(t, m, 2, "from a deleted app; only if you want that app back, to replace all data of db/0 after the apply", declared(t, db, "1"), "plan -")
-		expect(t, m, 2, "ganglion "+restore, declared(t, db, "1"), "plan -")
-		expect(t, m, 0, "ganglion "+restore, declared(t, db, "1"), "apply -")
+		expect(t, m, 2, "from a deleted app; apply --kept-data starts it from that data", declared(t, db, "1"), "plan -")
+		expect(t, m, 1, "say --accept empty-start", declared(t, db, "1"), "apply -")
+		expect(t, m, 0, "db/0 begins empty", declared(t, db, "1"), "apply - --accept empty-start")
 		write("h2", "second")
 		expect(t, m, 0, "unrelated", "", "volume list")
 		expect(t, m, exitUsage, "is not the id of kept data", "", "volume restore db yesterday")
