@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"io"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -18,7 +19,7 @@ type WhatIf struct {
 }
 
 // Plan previews the Apply of a declaration, which may be empty, together with the loss or the drain of hosts. It changes
-// nothing. Preview.Refused lists the packages that would make Apply fail.
+// nothing. Apply would fail for the packages in Preview.Refused, and for the risks that api.RefusedRisks finds in Preview.Risks.
 func (c *Client) Plan(ctx context.Context, d Declaration, what WhatIf) (Preview, error) {
 	dep, err := c.prepare(ctx, d, true)
 	if err != nil {
@@ -38,7 +39,16 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	if err := dep.beginPlan(); err != nil {
 		return Preview{}, err
 	}
-	return dep.planAtLeader(ctx, what)
+	p, err := dep.planAtLeader(ctx, what)
+	dep.dropRisksOfKeptData(&p)
+	return p, err
+}
+
+// dropRisksOfKeptData removes the empty starts from a preview that Declaration.KeptData prevents.
+func (dep *Deployment) dropRisksOfKeptData(p *Preview) {
+	if dep.decl.KeptData {
+		p.SetRisks(slices.DeleteFunc(slices.Clone(p.Risks), offersKeptData))
+	}
 }
 
 // planAtLeader sends the request of Apply to the leader as a plan, and adds the checks that only this machine can make.
@@ -126,6 +136,7 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	if change.Put != nil {
 		b.Seen.Settled = true // a snapshot gets no further reports
 		p.SetRisks(api.Accepting(admit.Risks(b.State, b.Seen, *change.Put), d.Accept, d.PartVolumes))
+		dep.dropRisksOfKeptData(&p)
 	}
 
 	if len(p.Refused) > 0 {

@@ -131,11 +131,6 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	}
 	defer dep.Close()
 
-	// Upload packages and signatures first. The dry runs below would otherwise reject the packages as unsigned.
-	if err := dep.Push(ctx); err != nil {
-		return err
-	}
-
 	change, err := dep.Apply(ctx)
 	if err != nil {
 		return err

@@ -123,6 +123,8 @@ func TestApplyWithYesWarnsOfVolumeFilesLeftBehind(t *testing.T) {
 		m.Apply(filesApp("/srv/a"))
 		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "1"), "apply -")
 		fillVolumes(t, m)
+		expect(t, m, 1, "otherwise apply needs --yes", declared(t, filesApp(""), "2"), "plan -")
+		expect(t, m, 2, "", declared(t, filesApp(""), "2"), "plan - --yes")
 		expect(t, m, 0, `parted from files of its volume "files"`, declared(t, filesApp(""), "2"), "apply - --yes")
 	})
 }

@@ -47,7 +47,8 @@ func flagRules() []flagRule {
 		"volume restore, secret set, secret generate, secret rollback")
 
 	return []flagRule{
-		{commands: list("plan"), flags: list("set, prune, take, pull, copy-data, convert, project-name, profile, env-file"), mode: withoutPath},
+		{commands: list("plan"), flags: list("set, prune, take, pull, copy-data, convert, project-name, profile, env-file, yes, kept-data"), mode: withoutPath},
+		{commands: list("plan"), flags: list("yes, kept-data"), mode: withFlag("live")},
 		{commands: list("apply"), flags: list("start, kept-data"), mode: withFlag("live")},
 		{commands: list("recover"), flags: list("password-file, mesh, at"), mode: withoutFlag("from")},
 		{commands: list("reboot, upgrade"), flags: list("dry-run"), mode: withFlag("cancel")},

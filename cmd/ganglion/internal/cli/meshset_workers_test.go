@@ -19,7 +19,7 @@ func TestSecretsOnAWorkerAreAcceptedOnceForAnApp(t *testing.T) {
 		m.Apply(virtual.App("web", 1), virtual.App("public", 1))
 		fresh := virtual.App("fresh", 1)
 		fresh.Secrets = map[string]intent.Secret{"pw": {}}
-		expect(t, m, 2, "app fresh may be placed on worker h2", declared(t, fresh, "1"), "plan -")
+		expect(t, m, 1, "app fresh may be placed on worker h2", declared(t, fresh, "1"), "plan -")
 		refuses := func(want bool, name string, place intent.Place) {
 			t.Helper()
 			app := virtual.App(name, 1)
@@ -28,7 +28,7 @@ func TestSecretsOnAWorkerAreAcceptedOnceForAnApp(t *testing.T) {
 			}
 			for _, line := range []string{"plan -", "apply - --detach"} {
 				got, _ := onMesh(t, m, declared(t, app, "1"), strings.Fields(line)...)
-				if (got.code == exitFailed) != (want && line != "plan -") || strings.Contains(got.out+got.errs, "--accept worker-secrets") != want {
+				if (got.code == exitFailed) != want || strings.Contains(got.out+got.errs, "--accept worker-secrets") != want {
 					t.Errorf("%s: exit %d:\n%s%s", line, got.code, got.out, got.errs)
 				}
 			}

@@ -278,7 +278,7 @@ func TestFirstApplyListsExistingDockerVolumes(t *testing.T) {
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
 
 		e.atTerminal(exitFailed, "apply", left, "[y/N]")
-		e.expect(exitChanges, "plan", left)
+		e.expect(exitFailed, "plan", left)
 		e.expect(exitFailed, "apply --yes", left, "say --accept engine-data")
 		e.atTerminal(exitFailed, "apply --copy-data -p blog", "no engine of this machine has project blog, so these volumes start empty: blog-db:data", "[y/N]")
 		e.put("containers", "[]") // as after down, on another machine

@@ -22,8 +22,15 @@ import (
 // errChanges signals that a plan or diff found changes. Its text is empty, so that only the exit code shows it.
 var errChanges = errors.New("")
 
+// planRequest holds the flags of plan that describe the apply or the scenario.
+type planRequest struct {
+	api.ApplyRequest
+	keptData     bool
+	onlyCompares bool // a risk is a difference like any other
+}
+
 func planCommand(c *cli) *cobra.Command {
-	var req api.ApplyRequest
+	var req planRequest
 	var from, at string
 	var live bool
 	var source sourceFlags
@@ -49,13 +56,15 @@ Where signatures of packages are required, it looks for those that apply would
 bring, and says which packages would be refused.
 
 Exit code: 0 nothing would change, 2 something would, 1 error, or apply would be
-refused.`,
+refused. Give plan the --accept, --yes and --kept-data that apply will get.`,
 	}
 
 	cmd.Flags().StringArrayVar(&req.Lose, "lose", nil, "as if this host were lost (repeatable)")
 	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
 	source.addApplyFlags(cmd)
 	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
+	cmd.Flags().BoolVar(&req.PartVolumes, "yes", false, "as for apply")
+	cmd.Flags().BoolVar(&req.keptData, "kept-data", false, "as for apply")
 	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
 	cmd.Flags().StringVar(&at, "at", "", "with --live: as if it were this time, such as 22:00 or '2026-03-01 12:00'")
@@ -79,13 +88,13 @@ refused.`,
 		if err := source.checkLiveProgramFlags("plan"); err != nil {
 			return err
 		}
-		return dryRunLiveProgram(cmd.Context(), c, req, source.Pull, args, from, at, f)
+		return dryRunLiveProgram(cmd.Context(), c, req.ApplyRequest, source.Pull, args, from, at, f)
 	}
 	return cmd
 }
 
 // showPlan prints a preview, and ends with an exitError if something would change.
-func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat) error {
+func showPlan(ctx context.Context, c *cli, req planRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat) error {
 	preview, err := makePlan(ctx, c, req, o, args, snapshotFile, f)
 	if err != nil {
 		return err
@@ -116,7 +125,9 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	case err != nil:
 	case len(preview.Refused) > 0:
 		err = refusedError(preview.Refused)
-	case wouldChange(preview, req):
+	case !req.onlyCompares && len(preview.Changes) > 0 && len(api.RefusedRisks(preview.Risks)) > 0:
+		err = fmt.Errorf("plan: apply would be refused and change nothing; to go on anyway, say %s", api.AcceptFlag(api.RefusedRisks(preview.Risks)...))
+	case wouldChange(preview, req.ApplyRequest):
 		err = &exitError{exitChanges, errChanges}
 	}
 	return err
@@ -139,7 +150,7 @@ func wouldChange(p topology.Preview, req api.ApplyRequest) bool {
 
 // makePlan asks the leader for a preview, or with --from computes one locally from a snapshot.
 func makePlan(
-	ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat,
+	ctx context.Context, c *cli, req planRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat,
 ) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
@@ -165,7 +176,7 @@ func makePlan(
 		o.Project.Prune = req.Prune
 		d, err = c.mesh().LoadWith(ctx, args[0], o)
 	}
-	d.Prune = req.Prune
+	d.Prune, d.PartVolumes, d.KeptData = req.Prune, req.PartVolumes, req.keptData
 	if err = cmp.Or(err, checkPrune("plan", d)); err != nil {
 		return preview, err
 	}

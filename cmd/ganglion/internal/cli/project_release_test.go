@@ -94,13 +94,13 @@ func TestProjectApplyPrintsRiskWarnings(t *testing.T) {
 			return composeDir(t, "shop", db+dataVolume+alarm, ".env", "PASSWORD="+password)
 		}
 		expect(t, m, 0, "", "", "apply "+shop("first"))
-		expect(t, m, 2, "set update.order to start-first", "", "plan "+shop("second"))
+		expect(t, m, 1, "set update.order to start-first", "", "plan "+shop("second"))
 		expect(t, m, 0, "the data of shop-db may depend on the present one", "", "apply --accept secret-change "+shop("second"))
 		for _, line := range []string{"rollback shop/", "rollback shop/ --yes", "rollback shop/db"} {
 			expect(t, m, 1, "nothing was changed; to go on anyway, say --accept secret-change", "", line)
 		}
 		expect(t, m, 0, "secret shop-password goes back", "", "rollback shop/ --accept secret-change")
-		expect(t, m, 2, "a project shop with other services", "", "plan "+composeDir(t, "shop", service("web", "")+service("cache", "")))
+		expect(t, m, 1, "a project shop with other services", "", "plan "+composeDir(t, "shop", service("web", "")+service("cache", "")))
 		expect(t, m, 1, "is not a policy", "", "plan "+composeDir(t, "shop", service("web", "pull_policy: IfNotPresent")))
 		expect(t, m, 0, "the last notify", "", "delete shop/ --yes")
 	})

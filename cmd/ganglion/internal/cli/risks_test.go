@@ -28,7 +28,8 @@ func TestApplyIsRefusedUntilItsRiskIsAccepted(t *testing.T) {
 				}
 
 				flag := "--accept " + kind
-				expect(t, m, 2, "otherwise apply needs "+flag, "", "plan "+risky)
+				expect(t, m, 1, "otherwise apply needs "+flag, "", "plan "+risky)
+				expect(t, m, 2, "", "", "plan "+flag+" "+risky)
 				for _, other := range []string{"", "--yes ", "--accept all ", "--accept shorter-keep "} {
 					expect(t, m, 1, "nothing was changed; to go on anyway, say "+flag, "", "apply "+other+risky)
 				}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -127,7 +126,7 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 			if len(args) > 1 {
 				return usagef("diff: %s is a file, and is compared with the mesh alone: ganglion diff %s", args[0], args[0])
 			}
-			return showPlan(cmd.Context(), c, api.ApplyRequest{}, client.LoadOptions{}, args, "", f)
+			return showPlan(cmd.Context(), c, planRequest{onlyCompares: true}, client.LoadOptions{}, args, "", f)
 		}
 
 		app, err := c.findApp(cmd.Context(), "diff", args[0])

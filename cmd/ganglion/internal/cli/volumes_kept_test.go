@@ -46,7 +46,8 @@ func TestDataOfADeletedAppCanBeRestored(t *testing.T) {
 
 		db.Place.Host = "h2"
 		restore := "volume restore db/0 " + id
-		expect(t, m, 2, "from a deleted app; apply --kept-data starts it from that data", declared(t, db, "1"), "plan -")
+		expect(t, m, 2, "", declared(t, db, "1"), "plan - --kept-data")
+		expect(t, m, 1, "from a deleted app; apply --kept-data starts it from that data", declared(t, db, "1"), "plan -")
 		expect(t, m, 1, "say --accept empty-start", declared(t, db, "1"), "apply -")
 		expect(t, m, 0, "db/0 begins empty", declared(t, db, "1"), "apply - --accept empty-start")
 		write("h2", "second")
