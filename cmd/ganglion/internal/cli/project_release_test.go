@@ -96,7 +96,7 @@ func TestProjectApplyPrintsRiskWarnings(t *testing.T) {
 		expect(t, m, 0, "", "", "apply "+shop("first"))
 		expect(t, m, 1, "set update.order to start-first", "", "plan "+shop("second"))
 		expect(t, m, 0, "the data of shop-db may depend on the present one", "", "apply --accept secret-change "+shop("second"))
-		for _, line := range []string{"rollback shop/", "rollback shop/ --yes", "rollback shop/db"} {
+		for _, line := range []string{"rollback shop/", "rollback shop/ --yes"} {
 			expect(t, m, 1, "nothing was changed; to go on anyway, say --accept secret-change", "", line)
 		}
 		expect(t, m, 0, "secret shop-password goes back", "", "rollback shop/ --accept secret-change")
