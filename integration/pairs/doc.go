@@ -26,7 +26,9 @@
 //   - after a success that the user has waited for, processes and files are as the command says: a stopped copy writes no
 //     more, an applied release writes, a moved copy writes on its new host, and a backup has the last write;
 //   - no command that a trouble, why, the status or a refusal advises is refused, also if another app has taken a static
-//     port on the host of a mirror.
+//     port on the host of a mirror;
+//   - only a request that can do harm is refused for a risk, and it goes on with the --accept that the refusal names;
+//   - a deleted app whose data is on a sound host starts empty only if the user has accepted that.
 //
 // A ledger is in a volume of its app, a borrowed volume, a directory of the host, $STATE_DIR, or among the files
 // of an image. The last two may begin empty after the loss of their host, and the last also after an update, a

@@ -160,9 +160,10 @@ func (h *history) drawSteps(steps int, ops, faults []step) {
 	}
 	h.saveSnapshot()
 
-	side := sideStream(h.t, "steps")
+	side, risks := sideStream(h.t, "steps"), sideStream(h.t, "risks")
 	for i := range steps {
 		h.manner, h.refusal = manner{via: pick(side, vias), waits: side.IntN(2) == 0}, nil
+		h.manner.declines, h.manner.keepsData = risks.IntN(4) == 0, risks.IntN(3) == 0
 		if h.shapes[0].staticPort && (i == 0 || side.IntN(4) == 0) {
 			h.takePortAtMirror()
 		}
@@ -194,7 +195,7 @@ func (h *history) drawSteps(steps int, ops, faults []step) {
 			h.followWhy(on.app())
 		}
 	}
-	h.manner.waits = false
+	h.manner = manner{via: h.manner.via}
 }
 
 // sideStream returns random numbers for one purpose. They depend on the seed in the test's name, and change no other draw.

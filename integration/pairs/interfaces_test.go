@@ -65,6 +65,8 @@ func (h *history) runFixedHistory(v via, copy string) (outcomes []string) {
 		{false, h.thaw},
 		{false, func() error { return h.delete(s) }},
 		{true, func() error { return h.control(client.Start, app) }},
+		{true, func() error { h.manner.declines = true; return h.apply(s) }},
+		{false, func() error { h.manner.declines = false; return h.apply(s) }},
 	} {
 		begun := time.Now()
 		err := step.do()

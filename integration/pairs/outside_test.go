@@ -184,8 +184,9 @@ func (h *history) judgeEnds() {
 // span is a run with the times of its first and last write.
 type span struct {
 	launch
-	ledger   ledgerID
-	from, to time.Time
+	ledger     ledgerID
+	from, to   time.Time
+	beganEmpty bool
 }
 
 func (r span) isOf(target string) bool { return r.id == target || appOf(r.id) == target }
@@ -198,7 +199,7 @@ func (b *book) spans() []span {
 
 func (b *book) spansLocked() (list []span) {
 	for _, r := range b.runs {
-		list = append(list, span{r.launch, r.ledgerID, b.writes[r.first()].at, b.writes[r.last()].at})
+		list = append(list, span{r.launch, r.ledgerID, b.writes[r.first()].at, b.writes[r.last()].at, b.writes[r.first()].parent == 0})
 	}
 	return list
 }

@@ -90,13 +90,7 @@ func (h *history) release(addsVolume bool) {
 		all = part
 	}
 	all.Prune = true
-	r := h.applyRequest(all)
-	r.isSo = func(s success) {
-		for _, of := range h.shapes {
-			h.checkApplied(s, of)
-		}
-	}
-	h.do(r)
+	h.applyShapes(h.applyRequest(all), h.shapes...)
 }
 
 // handOn removes the service that has declared the shared volume, as apply --prune does with a Compose file.
@@ -107,10 +101,10 @@ func (h *history) handOn() {
 
 // rollBackProject expects all or nothing, because no service is pruned that a rollback could miss.
 func (h *history) rollBackProject(by user, agrees bool) error {
-	accept, flag := meantRisks()
-	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees, Accept: accept}}
+	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees}}
 	return h.doAndJudge(request{
-		line: "rollback " + project + flagIf(agrees, "--yes") + flag, route: projectRoute + "rollback", body: req, by: by, ending: atCommit,
+		line: "rollback " + project + flagIf(agrees, "--yes"), route: projectRoute + "rollback", body: &req, by: by, ending: atCommit,
+		risks: rollbackRisks, accept: func(kinds []api.RiskKind) { req.Accept = kinds },
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
 			return waitOfSet(c.RollbackSet(ctx, project, req))
 		},

@@ -162,9 +162,10 @@ func (h *history) follow(command string) (taken api.RecoverResponse, err error) 
 	}
 
 	current := !hasGap && !slices.ContainsFunc(h.faults, func(f *fault) bool { return min(time.Since(f.from), time.Since(f.to)) < unnoticed })
-	h.manner.advised = words
+	before := h.manner
+	h.manner.advised, h.manner.declines = words, true
 	taken, err = h.runAdvised(words)
-	h.manner.advised = nil
+	h.manner = before
 	if current && refused(err) && !errors.Is(err, errNoAgent) && !h.findsNoBackup(words, err) {
 		h.t.Errorf("the advised command %s is refused: %v", command, err)
 	}

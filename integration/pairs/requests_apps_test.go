@@ -53,30 +53,22 @@ func (h *history) apply(s shape) error {
 	if _, fails := h.failing[h.releaseOf(s)]; !fails {
 		h.deploys = append(h.deploys, time.Now())
 	}
-	r := h.applyRequest(h.declaration(s))
-	r.isSo = func(ok success) { h.checkApplied(ok, s) }
 	h.say("release %d of %s", h.versions[s.kind], s.kind)
-	return h.do(r).err
-}
-
-// meantRisks are the risks that the requests of a history have on purpose. The loss of a volume's files is not among them.
-func meantRisks() (kinds []api.RiskKind, flag string) {
-	kinds = []api.RiskKind{api.RiskSecretChange, api.RiskKeptData, api.RiskHostFiles, api.RiskWorkerSecrets, api.RiskBackupEnds, api.RiskOtherProject}
-	var risks []api.Risk
-	for _, kind := range kinds {
-		risks = append(risks, api.Risk{Kind: kind})
-	}
-	return kinds, " " + api.AcceptFlag(risks...)
+	return h.applyShapes(h.applyRequest(h.declaration(s)), s)
 }
 
 // applyRequest has no command for values of secrets, which only a Compose file holds. It has no route for an image, which a
 // client has to push.
 func (h *history) applyRequest(d client.Declaration) request {
-	accept, flag := meantRisks()
-	d.Accept = accept
+	body := api.ApplyRequest{Intents: d.Intents, Set: d.Set, Prune: d.Prune, PartVolumes: d.PartVolumes, Secrets: d.Secrets}
 	r := request{
-		line: "apply" + flag, noCommand: d.Secrets != nil, ending: atCommit,
-		send: func(ctx context.Context, c *client.Client) (waitFunc, error) { return waitOf(c.Apply(ctx, d)) },
+		line: "apply", noCommand: d.Secrets != nil, ending: atCommit,
+		send:         func(ctx context.Context, c *client.Client) (waitFunc, error) { return waitOf(c.Apply(ctx, d)) },
+		accept:       func(kinds []api.RiskKind) { d.Accept, body.Accept = kinds, kinds },
+		takeKeptData: func() { d.KeptData = true },
+	}
+	if d.Secrets != nil && h.releases > 0 {
+		r.risks = []api.RiskKind{api.RiskSecretChange}
 	}
 	if !r.noCommand {
 		text, err := hcl.Print(d.Intents)
@@ -84,19 +76,22 @@ func (h *history) applyRequest(d client.Declaration) request {
 		r.file = h.writeFile("apps.hcl", text)
 	}
 	if !slices.ContainsFunc(d.Intents.Apps, func(a intent.App) bool { return a.Run.Image != "" }) {
-		r.route, r.body = "POST /v1/apply", api.ApplyRequest{Intents: d.Intents, Set: d.Set, Prune: d.Prune, PartVolumes: d.PartVolumes, Secrets: d.Secrets, Accept: accept}
+		r.route, r.body = "POST /v1/apply", &body
 	}
 	return r
 }
+
+// rollbackRisks are those of going back behind a new value of a secret, or behind a new volume.
+var rollbackRisks = []api.RiskKind{api.RiskSecretChange, api.RiskVolumeFiles}
 
 func (h *history) rollBack(app string) error { return h.rollBackTo(app, "") }
 
 func (h *history) rollBackTo(app, version string) error {
 	h.deploys = append(h.deploys, time.Now())
-	accept, flag := meantRisks()
-	req := api.RollbackRequest{To: version, Accept: accept}
+	req := api.RollbackRequest{To: version}
 	return h.do(request{
-		line: "rollback " + app + flagIf(version != "", "--to "+version) + flag, route: appRoute(app, "rollback"), body: req, ending: atCommit,
+		line: "rollback " + app + flagIf(version != "", "--to "+version), route: appRoute(app, "rollback"), body: &req, ending: atCommit,
+		risks: rollbackRisks, accept: func(kinds []api.RiskKind) { req.Accept = kinds },
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
 			return waitOf(c.Rollback(ctx, app, req))
 		},

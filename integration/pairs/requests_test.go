@@ -44,6 +44,9 @@ type manner struct {
 	via     via
 	waits   bool     // also for the operations that otherwise return at their commit
 	advised []string // the words of an advised command, which replace those of the next request
+
+	declines  bool // to accept the risks that a refusal names
+	keepsData bool // of a deleted app that is applied again
 }
 
 // request is one operation, in the form of each interface.
@@ -59,6 +62,10 @@ type request struct {
 	poll func(answer []byte, call httpFunc) (done bool, err error)
 	// shortfall returns the parts of the request that an answer over HTTP names as not begun. It may be nil.
 	shortfall func(answer []byte) error
+
+	risks        []api.RiskKind       // the only ones that may refuse it
+	accept       func([]api.RiskKind) // changes send and body
+	takeKeptData func()               // changes the send of an apply
 
 	by      user          // default: root on the host
 	host    string        // default: one that reaches a leader
@@ -104,9 +111,12 @@ type outcome struct {
 	err    error
 	answer []byte // the leader's last answer to a write that it has accepted
 	waited bool
+
+	accepted []api.RiskKind
 }
 
-// do runs a request in the manner of the step. It repeats a refused one through the other interfaces.
+// do runs a request in the manner of the step. It repeats a refused one through the other interfaces, and then with the
+// risks accepted that the refusal names.
 func (h *history) do(r request) outcome {
 	m, begun := h.manner, time.Now()
 	if m.advised != nil {
@@ -122,7 +132,9 @@ func (h *history) do(r request) outcome {
 	o := h.ask(r, m)
 	if refused(o.err) && h.world.agent(r.host) != nil {
 		h.refusal = o.err
-		o = h.askAgain(r, o, calm)
+		if o = h.askAgain(r, o, calm); refused(o.err) {
+			o = h.acceptRisks(r, m, o)
+		}
 	}
 	if !refused(o.err) {
 		h.changes = append(h.changes, begun)
