@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -115,51 +114,6 @@ func (s *imageSet) dropImage(name, digest string) {
 		}
 		return refused
 	})
-}
-
-// skipRolledBackImages avoids redeploying an image that has already been rolled back. If a tag still points to such an
-// image, the app uses the image that it or its Compose project runs now. An explicit pull policy overrides this.
-func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) error {
-	for i, app := range apps {
-		before := s.currentImage(app)
-		if app.Run.Pull != "" || !s.mayPull(app) || !s.belongsToSameProject(before, app) {
-			continue
-		}
-		im, err := s.findImage(ctx, app)
-		if err != nil {
-			return imageError(app, err)
-		}
-		if im.digest == before.Digest {
-			continue
-		}
-
-		if s.wasRolledBackInProject(ctx, app, im.digest) {
-			s.client.notifyf(NoticeWarning, "%s keeps its image, because %s is still %s, which was rolled back; to try that again, add --pull %s",
-				app.Name, textfile.QuoteArgForMessage(im.name), artifact.Digest(im.digest).Short(), cmp.Or(app.Service, app.Name))
-			s.keepCurrentImage(&apps[i], "the tag names an image that was rolled back")
-			s.dropImage(im.name, im.digest)
-		}
-	}
-	return nil
-}
-
-// wasRolledBackInProject reports whether the image with this digest was deployed and then rolled back. It checks the app's
-// history, and those of other apps in its Compose project that use the same image name.
-func (s *imageSet) wasRolledBackInProject(ctx context.Context, app intent.App, digest string) bool {
-	return slices.ContainsFunc(s.mesh.Images, func(im api.Image) bool {
-		if im.Name != app.Run.Image || !s.belongsToSameProject(im, app) {
-			return false
-		}
-		history, _ := s.client.History(ctx, im.App) // if the history cannot be read, assume that there was no rollback
-		return wasRolledBack(history, digest)
-	})
-}
-
-// wasRolledBack reports whether the newest version that used this image digest was rolled back, by the mesh or by a user.
-// history has the newest version first.
-func wasRolledBack(history []api.AppVersion, digest string) bool {
-	i := slices.IndexFunc(history, func(v api.AppVersion) bool { return v.Digest == digest })
-	return i >= 0 && (history[i].Outcome == string(topology.OutcomeRolledBack) || i > 0 && history[i-1].Back)
 }
 
 // movedTags returns the image tags that now point to a different image than the deployed one. It considers only stateful

@@ -88,9 +88,6 @@ func (s *imageSet) resolveAll(ctx context.Context, intents *intent.Intents) erro
 	if err := s.runBuilds(ctx, intents); err != nil {
 		return err
 	}
-	if err := s.skipRolledBackImages(ctx, intents.Apps); err != nil {
-		return err
-	}
 	if err := s.confirmMovedTags(ctx, intents.Apps); err != nil {
 		return err
 	}

@@ -153,6 +153,8 @@ func (tag *movingTag) moveTo(release string) {
 
 // editedProject is a project on a mesh, with its model.
 type editedProject struct {
+	keepsImage bool // the tag names an image that crashes, so the user adds --pull missing
+
 	t       *testing.T
 	m       *virtual.Mesh
 	tag     *movingTag
@@ -180,10 +182,17 @@ func (p *editedProject) take(step edits.Step) {
 		return
 	case edits.BadImage:
 		p.tag.moveTo(edits.Crash)
-		defer p.tag.moveTo(p.release) // the mesh knows of a rollback only while an app has it in its history
 		p.failAndRollBack(p.files)
+		p.failAndRollBack(p.files) // a pipeline that runs again retries the image
+		p.keepsImage = true
+		defer func() {
+			p.keepsImage = false
+			p.tag.moveTo(p.release)
+		}()
+		p.deployWithoutEnv()
 	case edits.BadRelease:
 		p.failAndRollBack(step.Files)
+		p.deployWithoutEnv()
 		return
 	case edits.BadRename:
 		p.failToRename(step.Files)
@@ -210,7 +219,7 @@ func (p *editedProject) apply(files edits.Checkout, flags string) (got result, r
 	p.story = append(p.story, "files: "+files.String())
 	args := flags + " " + files.Write(p.t, p.tag.image)
 	switch advice := p.run("plan " + args).errs; {
-	case strings.Contains(advice, "add --pull missing"):
+	case p.keepsImage, strings.Contains(advice, "add --pull missing"):
 		args += " --pull missing"
 	case strings.Contains(advice, "the present image stays"):
 		args += " --pull always"
@@ -306,7 +315,7 @@ func (p *editedProject) deployAndRollBack(files edits.Checkout) {
 	p.deploy(earlierFiles)
 }
 
-// failAndRollBack applies a release that crashes. After the rollback, neither its password nor its image may return.
+// failAndRollBack applies a release that crashes.
 func (p *editedProject) failAndRollBack(files edits.Checkout) {
 	if got, _ := p.apply(files, "--prune"); got.code == 0 {
 		p.failf("the apply of a release that crashes has succeeded")
@@ -315,7 +324,10 @@ func (p *editedProject) failAndRollBack(files edits.Checkout) {
 		p.failf("the rollback has failed")
 	}
 	p.check()
+}
 
+// deployWithoutEnv applies the present files without a password. That of a release which was rolled back must not return.
+func (p *editedProject) deployWithoutEnv() {
 	withoutEnv := p.files
 	withoutEnv.Password = nil
 	p.deploy(withoutEnv)

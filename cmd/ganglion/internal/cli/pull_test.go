@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
@@ -57,6 +58,7 @@ func movedRegistry(t *testing.T) (addr string, asked *atomic.Int64) {
 func TestPullHandlesUpdatedImageTags(t *testing.T) {
 	addr, asked := movedRegistry(t)
 	const question, warning = "Upgrade?", "may migrate the data of shop-db; the present image stays. To upgrade, add --pull db,cron"
+	var history []api.AppVersion // the images of earlier cases were rolled back, and an apply tries them again
 	for _, c := range []struct {
 		keys, flags, answer string // keys are those of all services; an answer needs a terminal
 		upgraded, says      string
@@ -96,6 +98,7 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 		f.answer("GET /v1/sets", api.Sets{Level: state.Level, OwnNetworks: true})
 		f.answer("GET /v1/intents", intent.Intents{})
 		f.answer("GET /v1/secrets", []api.Secret{})
+		f.answer("GET /v1/apps/{app}/history", history)
 		asked.Store(0)
 		path := writeFile(t, filepath.Join(t.TempDir(), "compose.yaml"), file+"}\nvolumes: {d: }\n")
 		got := invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, stdin: c.answer, asks: c.answer != ""}.run(t,
@@ -117,6 +120,7 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 		for _, a := range req.Intents.Apps {
 			if a.Run.Digest != sumOf("old") {
 				upgraded = append(upgraded, a.Service)
+				history = append(history, api.AppVersion{Digest: a.Run.Digest, Outcome: string(topology.OutcomeRolledBack)})
 			}
 		}
 		if strings.Join(upgraded, " ") != c.upgraded || c.upgraded == "" && asked.Load() > 0 ||
