@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/series"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // This file backs up and restores a group of apps that were applied together, such as a Compose project. Order matters. A
@@ -45,7 +48,7 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection S
 	ranks := backupOrderByApp(declared.Apps)
 	for _, app := range declared.Apps {
 		if _, saved := app.Backup(); !saved {
-			if app.KeepsData() {
+			if slices.ContainsFunc(app.OwnVolumes(), func(name string) bool { return !slices.Contains(app.NoBackup, name) }) {
 				c.notifyf(NoticeWarning, "%s has a volume without a backup, and is left out", app.Name)
 			}
 			continue
@@ -74,7 +77,8 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection S
 
 // BackUpSet backs up a group of apps that were applied together. The leader first checks the backups of all apps. They are
 // then taken one app at a time, dependencies first. If a backup fails, it continues with the rest, and the error lists the apps
-// that have no new backup. The result always lists the copies that succeeded. The timeout works as in Change.Wait.
+// that have no new backup. It also fails if an app has data that no backup takes, unless App.NoBackup lists it.
+// The result always lists the copies that succeeded. The timeout works as in Change.Wait.
 func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duration) (saved []topology.CopyData, err error) {
 	copies, err := c.copiesWithBackups(ctx, "back up", Selection{Set: set})
 	if err != nil {
@@ -109,8 +113,28 @@ func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duratio
 	}
 	if err != nil {
 		err = fmt.Errorf("%w; left without a new backup: %s", err, strings.Join(left, ", "))
+		return saved, err
 	}
-	return saved, err
+	return saved, c.checkBackupIsWhole(ctx, set)
+}
+
+// checkBackupIsWhole fails if an app of a set has data that no backup takes, and that App.NoBackup does not list.
+func (c *Client) checkBackupIsWhole(ctx context.Context, set string) error {
+	list, err := c.Apps(ctx)
+	if err != nil {
+		return fmt.Errorf("back up project %s: look for data that was left out: %w", set, err)
+	}
+	var left []string
+	for _, st := range list {
+		if st.Set == set && len(st.WithoutBackup) > 0 {
+			left = append(left, st.App+" ("+textfile.OneLine(strings.Join(st.WithoutBackup, ", "))+")")
+		}
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	return failedf("back up project %s: no backup has the data of %s; keep it in a volume with a backup, "+
+		"or list it in no_backup of the app (Compose: x-ganglion: {backup: false})", set, phrase.List(left))
 }
 
 // SetRestoreRequest says which backups to restore for a set, which is a group of apps that were applied together, such as

@@ -2,6 +2,7 @@ package intent
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
@@ -140,5 +141,14 @@ func (k Keep) checkRetentionCounts(f field) {
 	counts := []int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
 	if slices.Min(counts) < 0 || slices.Max(counts) > maxKeep {
 		f.fail("a number is out of bounds; want 0 to %d", maxKeep)
+	}
+}
+
+// checkNoBackup checks only the form of the entries, because a rollback may remove the volume or the mount that one names.
+func (a App) checkNoBackup(f field) {
+	for i, name := range a.NoBackup {
+		if !strings.HasPrefix(name, "/") && syntax.CheckName(name) != nil {
+			f.item(i).fail("%.80q is neither the name of a volume nor an absolute path", name)
+		}
 	}
 }

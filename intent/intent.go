@@ -51,6 +51,10 @@ type App struct {
 	Mounts   map[string]Mount   `json:"mounts,omitempty" hcl:"mount"`     // bind mounts of host paths, each labelled with its path in the copy
 	Networks map[string]Network `json:"networks,omitempty" hcl:"network"` // the networks that the app joins if run.network is NetworkOwn; default DefaultNetwork
 	Routes   []Route            `json:"routes,omitempty" hcl:"route"`     // HTTP routes from the ingress to the app, each labelled with a DNS name
+
+	// NoBackup is the names of volumes, and the host paths of mounts, whose data needs no backup. The backup of a project
+	// fails if it leaves out other data.
+	NoBackup []string `json:"no_backup,omitempty"`
 }
 
 // Run is the process of a copy.

@@ -45,6 +45,7 @@ func (a App) check(f field) {
 	a.checkLifecycle(f)
 	a.checkRoutes(f)
 	a.checkStartDependencies(f)
+	a.checkNoBackup(f.at("no_backup"))
 	checkJob(f, a)
 	checkReflexes(f.at("reflexes"), a.Reflexes)
 }

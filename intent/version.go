@@ -10,7 +10,7 @@ import (
 // ports, resources, checks, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
 // in. Two apps with equal versions can take over each other's copies without a restart.
 //
-// The hash leaves out the fields count, place, update, stop, disconnect and after. It also leaves out the restart limits,
+// The hash leaves out the fields count, place, update, stop, disconnect, after and no_backup. It also leaves out the restart limits,
 // reflexes, routes, a job's timeout, same_on_all_hosts of mounts, and the service numbers, scrape paths and publishing of
 // ports. Changing any of these restarts nothing.
 //

@@ -31,7 +31,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 	sb := statusBuilder{view, sc, map[topology.CopyKey]topology.Recovery{}, dataStuckOnCordonedHosts(view)}
 	sc.markCopiesWithNoHost()
 	sb.markCopiesUnableToLeave(decision)
-	groups := groupStatus(decided.view, view)
+	groups, withoutBackup := groupStatus(decided.view, view), view.dataLeftOutOfBackups()
 	list := make([]topology.AppStatus, 0, len(view.apps))
 	for i, a := range view.apps {
 		if a.IsJob() {
@@ -42,6 +42,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 
 		st := &list[len(list)-1]
 		st.Set, st.ServiceName, st.Created, st.NewMountHome = a.Set, a.Spec.Service, a.Created, a.newMountHome()
+		st.WithoutBackup = withoutBackup[st.App]
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
 			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
 			if list := reasons[st.App]; len(list) > 0 {

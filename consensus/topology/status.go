@@ -107,6 +107,8 @@ type AppStatus struct {
 	Data []CopyData `json:"data,omitempty"` // the state of each copy's data, if the app has volumes
 	// NewMountHome is a mounted path of the host that gives a copy a home, in an app that was declared before mounts did that.
 	NewMountHome string `json:"new_mount_home,omitempty"`
+	// WithoutBackup lists the app's volumes and written directories of hosts that the backups of its project leave out.
+	WithoutBackup []string `json:"without_backup,omitempty"`
 	// Undeclared lists large data outside of volumes, which nothing protects.
 	Undeclared []AppData `json:"undeclared,omitempty"`
 

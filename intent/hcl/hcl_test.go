@@ -406,7 +406,7 @@ app "all" {
 		"app.Resources": true, "app.Place.Require": true, "app.Place.Spread": true, // in the example of the reference
 		"app.Place.Host": true, // excludes hosts
 		// in TestPrintedHCLReproducesEveryFieldOfADeclaration:
-		"app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
+		"app.NoBackup": true, "app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
 		"app.Run.ExtraHosts": true, "app.Run.DNS": true, "app.Run.DropCapabilities": true, "app.Run.NoNewPrivileges": true,
 		"app.Run.Groups": true, "app.Run.Ulimits": true, "app.Run.Build": true, "app.Routes": true,
 		"app.Update.MaxErrorRate": true, "app.Update.Order": true, "app.Run.Pull": true,

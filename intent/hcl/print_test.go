@@ -17,7 +17,8 @@ import (
 
 // all declares something in every field there is.
 const all = `app "shop-front" {
-  service = "front"
+  service   = "front"
+  no_backup = ["site"]
   run {
     image   = "shop-front"
     network = "own"

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 var record = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
@@ -89,6 +90,9 @@ func outcome(lines, known []string) string {
 		text = fmt.Appendln(text, "version", app.Version())
 	}
 	if problems, ok := errors.AsType[*hcl.Error](err); ok {
+		for i, p := range problems.Problems { // that release cut a message sooner, and a later field would move the cut
+			problems.Problems[i].Why = clip.Runes(strings.Replace(p.Why, "no_backup, ", "", 1), 301)
+		}
 		return takesList.ReplaceAllStringFunc(fmt.Sprintln(problems.Problems), func(list string) string {
 			list = strings.Replace(list, ", keep_first, file, owner, mode", "", 1) // later fields of a volume, whose names other blocks have too
 			return fmt.Sprint(slices.DeleteFunc(strings.Fields(strings.ReplaceAll(list, ",", "")), func(name string) bool { return !slices.Contains(known, name) }))

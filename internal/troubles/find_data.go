@@ -52,6 +52,9 @@ func (f troubleFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 			add(finding{kind: RestoreFailed, why: phrase.FormatAsSentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
 		}
 	}
+	if len(st.WithoutBackup) > 0 {
+		out = append(out, finding{kind: BackupPartial, app: st.App, names: st.WithoutBackup, why: "A restore of the project would lack that data."})
+	}
 	return out
 }
 

@@ -88,6 +88,7 @@ const (
 	RestoreFailed  Kind = "restore-failed"
 	MeshBackupLate Kind = "mesh-backup-late"
 	SecretsUnsaved Kind = "secrets-unsaved"
+	BackupPartial  Kind = "backup-partial"
 	TargetCheck    Kind = "target-check"
 	WritesLost     Kind = "writes-lost"
 
@@ -231,6 +232,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: SecretsUnsaved, Level: Warning, Key: string(SecretsUnsaved), Text: "No backup has the {secret|secrets} {names}.",
 		Advice: "Add mesh {} to a backup target. Hosts that make backups to a target can read it, so take a separate one if you trust them less than the voters.",
+	},
+	{
+		Kind: BackupPartial, Level: Warning, Text: "The backups of the project of {app} leave out its data in {names}.",
+		Advice: "Keep that data in a volume with a backup. If it needs none, list it in no_backup of the app, or in Compose write x-ganglion: {backup: false}.",
 	},
 	{
 		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {N troubles}.",

@@ -35,7 +35,7 @@ var refusedFields = map[string]any{
 
 // allowedFields holds the other fields, by what encloses them. None of them reaches beyond the app.
 var allowedFields = map[string]string{
-	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout",
+	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout NoBackup",
 	"Apps.Run": "Command Before Artifact Digest Env Dir Timeout Umask OpenFiles Args NoExpose Hostname Init ShmSize Sysctls ReadOnly " +
 		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers Pull",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",

@@ -24,7 +24,7 @@ type Options struct {
 	HostNetwork bool
 	// Dev marks a development mesh. There the user need not confirm, with --accept, that the apps run on the host's network.
 	Dev bool
-	// BelowWriter means that a voter runs release 0.6, which lacks Restart.Never for an app that is no job.
+	// BelowWriter means that a voter runs release 0.6, which lacks App.NoBackup, and Restart.Never for an app that is no job.
 	BelowWriter bool
 	// Direct means that the apps are applied at once, so the user cannot edit them first. The conversion then refuses a
 	// project with a key that it cannot honour, and Result has no HCL.

@@ -22,6 +22,7 @@ func (p *project) declareMirrorsAndBackups() {
 	mirrorOrBackupConverter[intent.Backup]{
 		key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget,
 	}.applyToAllServices(p)
+	p.runSteps(declareNoBackup)
 	p.runSteps(noteHostDirsWithoutBackup)
 }
 
@@ -60,10 +61,7 @@ func (c mirrorOrBackupConverter[T]) blocksByVolume(p *project) map[*service]map[
 	found := map[*service]map[string]*model.Node{}
 	p.runSteps(func(s *service) {
 		for _, m := range s.source.Get("volumes").All() {
-			n := m.Get(model.Extension, c.key)
-			if n == nil && m.Get("type").String() == kindVolume {
-				n = p.model.Root.Get("volumes", m.Get("source").String(), model.Extension, c.key)
-			}
+			n := p.blockOfMount(m, c.key)
 			if n == nil {
 				continue
 			}
@@ -82,6 +80,15 @@ func (c mirrorOrBackupConverter[T]) blocksByVolume(p *project) map[*service]map[
 		}
 	})
 	return found
+}
+
+// blockOfMount returns the mirror or backup block of a mount, or else that of its named volume. It returns nil if there is none.
+func (p *project) blockOfMount(m *model.Node, key string) *model.Node {
+	n := m.Get(model.Extension, key)
+	if n == nil && m.Get("type").String() == kindVolume {
+		return p.model.Root.Get("volumes", m.Get("source").String(), model.Extension, key)
+	}
+	return n
 }
 
 // volumeOwnerAt returns the service and the volume that own the files which s mounts at target. The service is nil if there
@@ -183,6 +190,37 @@ func (c mirrorOrBackupConverter[T]) keepDeployedSetting(s *service) {
 	s.note(s.source.Pos, "the app keeps its %s, which the file does not declare; to end it, write %s: {%[1]s: false}", c.key, model.Extension)
 }
 
+// declareNoBackup lists in App.NoBackup the volumes and directories of hosts for which the most specific block is backup: false.
+func declareNoBackup(s *service) {
+	if s.project.BelowWriter {
+		return
+	}
+	root := s.project.model.Root
+	isOff := func(target string) bool {
+		var ofMount *model.Node
+		for _, m := range s.source.Get("volumes").All() {
+			if cleanPath(m.Get("target").String()) == target {
+				ofMount = s.project.blockOfMount(m, "backup")
+			}
+		}
+		n := cmp.Or(ofMount, s.source.Get(model.Extension, "backup"), root.Get(model.Extension, "backup"))
+		return n != nil && n.IsDisabledBlock()
+	}
+
+	var names []string
+	if _, saved := s.app.Backup(); !saved {
+		names = slices.DeleteFunc(s.dataVolumes(), func(name string) bool { return !isOff(s.app.Volumes[name].Path) })
+	}
+	for target, m := range s.app.Mounts { // the names are sorted below
+		if !m.ReadOnly && isOff(target) {
+			names = append(names, m.Host)
+		}
+	}
+	if slices.Sort(names); len(names) > 0 {
+		s.app.NoBackup = slices.Compact(names)
+	}
+}
+
 // noteHostDirsWithoutBackup warns that backups do not include writable directories mounted from the host. It does nothing
 // unless backups are configured for the service.
 func noteHostDirsWithoutBackup(s *service) {
@@ -191,7 +229,7 @@ func noteHostDirsWithoutBackup(s *service) {
 		return
 	}
 	for _, target := range slices.Sorted(maps.Keys(s.app.Mounts)) {
-		if m := s.app.Mounts[target]; !m.ReadOnly && !systemPath().MatchString(m.Host) {
+		if m := s.app.Mounts[target]; !m.ReadOnly && !systemPath().MatchString(m.Host) && !slices.Contains(s.app.NoBackup, m.Host) {
 			s.note(s.source.Pos, "no backup has %s, which is a directory of the host", quote(m.Host))
 		}
 	}

@@ -189,6 +189,8 @@ func breakApp(in *troubles.Input, web *topology.AppStatus, kind troubles.Kind, n
 		in.Past.Restarts = map[string][]troubles.Restart{"web/0": {{At: now}}}
 	case troubles.QuorumOnOneHost:
 		web.Quorum = &topology.QuorumStatus{MinReady: 2, Crowded: "web/0", CrowdedHost: "h1", Spare: "h2"}
+	case troubles.BackupPartial:
+		web.WithoutBackup = []string{"/srv/uploads"}
 	case troubles.MountHome:
 		web.NewMountHome = "/srv/uploads"
 	case troubles.OneHost:

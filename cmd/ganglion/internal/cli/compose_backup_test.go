@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,5 +51,28 @@ func TestComposeFileDeclaresItsBackup(t *testing.T) {
 		}
 		expect(t, m, 1, "say --accept backup-ends", "", "apply "+file("  backup: false\n"))
 		expect(t, m, 0, "loses its backup", "", "apply --accept backup-ends "+file("  backup: false\n"))
+	})
+}
+
+func TestABackupThatLeavesOutDataOfItsProjectFails(t *testing.T) {
+	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
+	t.Setenv("PATH", restictest.HurriedPath(t))
+	uploads := t.TempDir()
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true, HostPaths: map[string][]string{"h1": {uploads}}}, func(t *testing.T, m *virtual.Mesh) {
+		file := func(keys string) string {
+			web := service("web", "volumes: ['"+uploads+":/uploads']"+keys)
+			return composeDir(t, "shop", dbOf("a")+web+dataVolume+"x-ganglion:\n  backup_target:\n    nas: {repository: '"+
+				repo.Location+"', password: pw, check: '@yearly'}\n  backup: {to: nas, schedule: '@yearly', files: true}\n")
+		}
+		expect(t, m, 0, "", repo.Password, "secret set pw")
+		expect(t, m, 0, "", "", "apply "+file(""))
+		expect(t, m, exitFailed, "no backup has the data of shop-web ("+uploads+")", "", "backup now shop")
+		expect(t, m, exitFailed, "leave out its data in "+uploads, "", "status --check=warning")
+
+		expect(t, m, 0, "", "", "apply "+file(", x-ganglion: {backup: false}"))
+		expect(t, m, 0, "shop-db/0: backed up", "", "backup now shop")
+		if got, _ := onMesh(t, m, "", "status"); strings.Contains(got.out+got.errs, "leave out") {
+			t.Errorf("the trouble lasts: %+v", got)
+		}
 	})
 }

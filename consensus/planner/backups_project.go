@@ -1,0 +1,61 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// dataLeftOutOfBackups returns AppStatus.WithoutBackup, by app. It looks only at the projects that have a backup. Below
+// WriterLevel it returns nothing, because no app could opt out.
+func (v *meshView) dataLeftOutOfBackups() map[string][]string {
+	if v.state.FeatureLevel() < state.WriterLevel {
+		return nil
+	}
+
+	hasBackup, isDumped := map[string]bool{}, map[string]bool{}
+	for _, a := range v.apps {
+		b, saved := a.Spec.Backup()
+		hasBackup[a.Set] = hasBackup[a.Set] || saved
+		if b.Dump == nil {
+			continue
+		}
+		for _, ref := range a.Spec.References() {
+			isDumped[ref.App] = true
+		}
+	}
+
+	byApp := map[string][]string{}
+	for _, a := range v.apps {
+		if a.Set != "" && hasBackup[a.Set] && !isDumped[a.Spec.Name] {
+			names := append(a.volumesWithoutBackup(), a.writtenHostDirs()...)
+			byApp[a.Spec.Name] = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(a.Spec.NoBackup, name) })
+		}
+	}
+	return byApp
+}
+
+// volumesWithoutBackup returns the names of the volumes whose data matters, if the app has no backup.
+func (a *appPlan) volumesWithoutBackup() []string {
+	if _, saved := a.Spec.Backup(); saved || len(a.Homes) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(a.Spec.OwnVolumes(), func(name string) bool {
+		volume := a.Spec.Volumes[name]
+		onlyPins := volume.Path == "" && a.Spec.Service != "" && len(a.Spec.Mounts) > 0 // Compose keeps a service beside its mounts that way
+		return onlyPins || volume.OnLoss == intent.OnLossEmpty || volume.ReadOnly && !volume.Shared
+	})
+}
+
+// writtenHostDirs returns the mounted paths whose files only the host of a copy has. No backup includes them.
+func (a *appPlan) writtenHostDirs() (paths []string) {
+	if len(a.Spec.Mounts) == 0 || a.Spec.PerHost {
+		return nil
+	}
+	for _, c := range a.copies {
+		paths = append(paths, a.writtenPaths(a.Spec, c.host, state.StorageLocal)...)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
