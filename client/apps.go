@@ -86,7 +86,7 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 }
 
 // Rollback returns an app to a version from its history. An empty req.To means the last one that rolled out successfully.
-// Waiting for the change succeeds even if some copies cannot be scheduled. The rollback is refused if it has a risk that
+// Waiting for the change succeeds if some copies cannot be scheduled, and others run. The rollback is refused if it has a risk that
 // req does not accept, such as an app that would lose access to files of its volumes. RisksOf returns the risks of that error.
 func (c *Client) Rollback(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
 	resp, err := sendAccepting(req.Accept, func(accept []api.RiskKind) (api.RollbackResponse, error) {
@@ -100,9 +100,7 @@ func (c *Client) Rollback(ctx context.Context, app string, req api.RollbackReque
 func rollbackCondition(resp api.RollbackResponse) waitCondition {
 	g := rolloutCondition(resp.Versions, 2*time.Minute)
 	g.judge = func(_ context.Context, list []AppStatus) progressVerdict {
-		v := judgeRollout(resp.Versions, list)
-		v.shortfall = nil
-		return v
+		return judgeRollout(resp.Versions, list).toleratingUnplacedCopies(resp.Versions, list)
 	}
 	return g
 }
@@ -110,32 +108,27 @@ func rollbackCondition(resp api.RollbackResponse) waitCondition {
 const deleteTimeout = 5 * time.Minute
 
 // Delete removes an app. Its hosts keep its data for 7 days. Wait ends when all its copies have
-// ended, except those on lost hosts.
+// ended. If a lost host may still run one, the outcome is OutcomeUnknown.
 func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
 	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
-	return newChange(c, resp, err, c.deletionCondition(app))
+	return newChange(c, resp, err, deletionCondition(app))
 }
 
-func (c *Client) deletionCondition(app string) waitCondition {
-	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
-		if len(list) == 0 {
-			return progressVerdict{done: true}
-		}
-		return c.withFetchedHosts(judgeDeletion)(ctx, list)
-	}
-	return waitCondition{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}}
+func deletionCondition(app string) waitCondition {
+	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeDeletion(list) }
+	return waitCondition{app: app, source: withLostDeleted, judge: judge, limit: waitLimit{timeout: deleteTimeout}}
 }
 
-// judgeDeletion checks whether all copies of a deleted app have ended. It ignores copies on lost hosts.
-func judgeDeletion(list []AppStatus, hosts []api.Host) progressVerdict {
-	st, isUp := list[0], map[string]bool{}
-	for _, h := range hosts {
-		isUp[h.Name] = h.Status == "alive" || h.Status == "suspect"
-	}
-	for _, cp := range st.Copies {
-		if isUp[cp.Host] {
-			return progressVerdict{waitReason: statustext.Copy(cp)}
+// judgeDeletion judges the deleted apps that the leader still lists. It lists one until the hosts have dropped its copies.
+func judgeDeletion(deleted []AppStatus) progressVerdict {
+	var lost AppStatus
+	for _, st := range deleted {
+		if len(st.Copies) > 0 {
+			return progressVerdict{waitReason: statustext.Copy(st.Copies[0])}
+		} else if len(st.Orphans) == 0 {
+			return progressVerdict{waitReason: st.App + " is still there"}
 		}
+		lost.App, lost.Orphans = st.App, append(lost.Orphans, st.Orphans...)
 	}
-	return progressVerdict{done: len(st.Copies) > 0, waitReason: st.App + " is still there", result: Result{Lost: st.Copies}}
+	return judgeStop(lost, "")
 }

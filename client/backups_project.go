@@ -366,7 +366,9 @@ func (r *SetRestore) stopOrStartReplicatedApps(ctx context.Context, verb Verb, t
 		return err
 	}
 	for _, change := range changes {
-		if _, err := change.Wait(ctx, timeout); err != nil {
+		// A restore is the remedy for a lost host, and its plan has warned of a copy that may run on there. A wait
+		// that has timed out has no result.
+		if result, err := change.Wait(ctx, timeout); err != nil && (!errors.Is(err, errStopUnconfirmed) || len(result.Apps) == 0) {
 			return err
 		}
 	}

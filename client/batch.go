@@ -65,7 +65,7 @@ func (b *Batch) Control(verb Verb, target string) *Change[api.ApplyResponse] {
 // Delete adds the operation of Client.Delete.
 func (b *Batch) Delete(app string) *Change[api.ApplyResponse] {
 	step, change := newStep(b.client, newOperation(api.BatchDelete, app, nil),
-		func(api.ApplyResponse) waitCondition { return b.client.deletionCondition(app) })
+		func(api.ApplyResponse) waitCondition { return deletionCondition(app) })
 	b.steps = append(b.steps, step)
 	return change
 }

@@ -24,7 +24,6 @@ type Result struct {
 	Apps  []AppStatus         // status of the affected apps, including copies that could not be scheduled
 	Run   *topology.RunStatus // after the restart of a job: its run
 	Moved string              // after Move: the ID of the copy on its new host
-	Lost  []CopyStatus        // after Delete: copies on unreachable hosts; each stops once its host is back
 }
 
 // Outcome classifies how an unsuccessful change ended.
@@ -35,11 +34,11 @@ const (
 	OutcomeRolledBack Outcome = "rolled_back" // the new version failed, and the earlier one runs again
 	OutcomeHeld       Outcome = "held"        // the rollout failed and cannot go back; it needs a person
 	OutcomeFailed     Outcome = "failed"      // a copy, a job or a transfer has failed for good
-	OutcomeNoPlace    Outcome = "no_place"    // the change succeeded, except that some copy could not be scheduled
+	OutcomeNoPlace    Outcome = "no_place"    // no host takes a copy; the other copies, if any, are as declared
 	OutcomeStopped    Outcome = "stopped"     // the app is declared, but a user has stopped it
 	OutcomeSuperseded Outcome = "superseded"  // somebody else has changed or deleted the object of the change
 	OutcomeTimedOut   Outcome = "timed_out"   // the change is still under way
-	OutcomeUnknown    Outcome = "unknown"     // the agent's answer was lost, or the context has ended
+	OutcomeUnknown    Outcome = "unknown"     // the agent's answer was lost, a host has not confirmed a stop, or the context has ended
 )
 
 // ChangeError is the type of all errors that Change.Wait returns. A call that creates a Change also returns a ChangeError,
@@ -63,7 +62,8 @@ func (e *ChangeError) Unwrap() error { return e.err }
 
 // waitCondition describes the state that Change.Wait waits for.
 type waitCondition struct {
-	app        string            // the app to watch; empty: all apps
+	app        string // the app to watch; empty: all apps
+	source     statusSource
 	host       string            // the host that is being drained, if any
 	resultApps map[string]string // its keys are the apps to put into the Result; nil: all watched apps
 	// judge decides from the latest app status whether the goal is reached. It gets a nil list if the app does not exist.
@@ -108,7 +108,7 @@ func newChange[R any](c *Client, resp R, err error, g waitCondition) (*Change[R]
 }
 
 // Wait blocks until the change has succeeded or can no longer succeed. It keeps waiting through agent restarts and leader
-// elections. A copy that cannot start only because its host is off or drained does not count as a failure.
+// elections. A copy that waits for a host that is off or drained is no failure, if another copy of its app is ready.
 //
 // timeout acts like the --timeout flag of the matching ganglion command, and 0 selects that command's default. The error is
 // a *ChangeError.
@@ -138,7 +138,7 @@ func (c *Client) awaitCondition(ctx context.Context, g waitCondition, bound wait
 	defer timer.pause(true)
 	defer c.showProgress("")
 
-	w := &statusWatch{client: c, app: g.app}
+	w := &statusWatch{client: c, app: g.app, source: g.source}
 	last, noted := progressVerdict{waitReason: "nothing is known yet"}, ""
 	var since time.Time
 	for {
@@ -151,6 +151,8 @@ func (c *Client) awaitCondition(ctx context.Context, g waitCondition, bound wait
 		// A failure was seen, but not yet for long enough to be final. Report it anyway, since it says more than a timeout.
 		case waiting.Err() != nil && last.waitReason == "" && last.finalError() != nil:
 			return Result{}, last.finalError()
+		case waiting.Err() != nil && last.onTimeout != nil:
+			return Result{}, last.onTimeout
 		case waiting.Err() != nil:
 			return Result{}, &ChangeError{Outcome: OutcomeTimedOut, err: fmt.Errorf("not done after %s: %s", bound.timeout, last.waitReason)}
 		case err != nil:

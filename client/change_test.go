@@ -27,7 +27,7 @@ func TestWaitReportsEachOutcomeOfAnApply(t *testing.T) {
 		want   Outcome
 	}{
 		"steady":           {AppStatus{Version: "v2", State: topology.AppSteady}, ""},
-		"its host is off":  {AppStatus{Version: "v2", Copies: one(CopyStatus{NoPlace: "x", WaitsFor: "h2"})}, ""},
+		"its host is off":  {AppStatus{Version: "v2", Copies: one(CopyStatus{NoPlace: "x", WaitsFor: "h2"})}, OutcomeNoPlace},
 		"rolled back":      {AppStatus{Version: "v1", Rollout: back(topology.OutcomeRolledBack)}, OutcomeRolledBack},
 		"held on way back": {AppStatus{Version: "v1", Rollout: back(topology.OutcomeHeld)}, OutcomeHeld},
 		"held":             {AppStatus{Version: "v2", State: topology.AppHeld}, OutcomeHeld},

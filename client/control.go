@@ -11,7 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
@@ -37,8 +39,9 @@ func (v Verb) validate(target string) error {
 	return nil
 }
 
-// Control stops, starts or restarts an app, or one copy such as "web/2". Unplaced copies do not
-// fail the Wait for a whole app.
+// Control stops, starts or restarts an app, or one copy such as "web/2". After a start or restart, Wait succeeds
+// once the copies have been ready for update.healthy_for. Unplaced copies do not fail it, if another copy runs. After a stop,
+// the outcome is OutcomeUnknown if a host that does not answer may still run a copy.
 func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change[api.ApplyResponse], error) {
 	if err := verb.validate(target); err != nil {
 		return nil, err
@@ -79,44 +82,70 @@ func (a controlAction) judgeCompletion(_ context.Context, list []AppStatus) prog
 		return verdictForDeletedApp(a.app)
 	}
 	st := list[0]
-	// The app's rollout may be on hold after a failure. Starting the app or restarting one copy leaves it on hold. Keep
-	// waiting for the copies anyway: they can become ready if the cause has been fixed.
-	held := st.State == topology.AppHeld && a.verb != Stop
-	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
-	if held && (a.verb == Restart && a.copy == "" || unplaced) {
-		return rolloutOnHoldVerdict(st)
+	if a.verb != Stop {
+		return a.judgeStart(st)
 	}
 
-	if a.verb != Stop && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule) {
+	v := judgeStop(st, a.copy)
+	if wait := a.finalMirrorSyncReason(st); v.done && v.shortfall == nil && wait != "" {
+		return progressVerdict{waitReason: wait}
+	}
+	return v
+}
+
+// judgeStart checks whether the copies of a start or restart are ready, and have stayed so.
+func (a controlAction) judgeStart(st AppStatus) progressVerdict {
+	// The app's rollout may be on hold after a failure. Starting the app or restarting one copy leaves it on hold. Keep
+	// waiting for the copies anyway: they can become ready if the cause has been fixed.
+	held := st.State == topology.AppHeld
+	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
+	switch {
+	case held && (a.verb == Restart && a.copy == "" || unplaced):
+		return rolloutOnHoldVerdict(st)
+	case troubles.IsJob(st):
 		return a.judgeJob(st)
+	case st.State == topology.AppStopped:
+		return stoppedVerdict(st, st.App)
 	}
 	if err := a.startFailure(st); err != nil { // fail only if the failure persists, because it may predate the request
 		return progressVerdict{done: true, stableFor: outcomeDelay, shortfall: err, waitReason: statustext.NotSteady(st)}
 	}
-	if a.copy == "" && a.verb != Stop && !held {
-		return judgeAppConverged(st)
-	}
 
-	for _, cp := range st.Copies {
-		if a.copy != "" && cp.ID != a.copy {
-			continue
-		}
-		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
+	copies := slices.DeleteFunc(slices.Clone(st.Copies), func(cp CopyStatus) bool { return a.copy != "" && cp.ID != a.copy })
+	var v progressVerdict
+	if a.copy == "" && !held {
+		v = judgeAppConverged(st)
+	} else {
+		v = a.judgeEachCopy(st, copies)
+	}
+	if i := slices.IndexFunc(copies, func(cp CopyStatus) bool { return cp.Settling }); i >= 0 && v.done {
+		return progressVerdict{waitReason: copies[i].ID + " on " + copies[i].Host + " must stay ready for update.healthy_for"}
+	}
+	return v
+}
+
+// judgeEachCopy checks whether the given copies are ready or done, whatever the state of their app.
+func (a controlAction) judgeEachCopy(st AppStatus, copies []CopyStatus) progressVerdict {
+	if len(copies) == 0 {
+		return failedVerdict(OutcomeSuperseded, st, "%s was removed meanwhile (ganglion status %s)", a.copy, st.App)
+	}
+	for _, cp := range copies {
+		switch {
+		case cp.Stop != "":
+			return stoppedVerdict(st, cp.ID)
+		case cp.NoPlace != "":
 			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.WhyCopyIsUnplaced(cp, nil))
-		}
-		if a.verb != Stop && cp.GaveUp {
+		case cp.GaveUp:
 			return failedVerdict(OutcomeFailed, st, "%s", statustext.Copy(cp))
-		}
-		if a.verb == Stop && !isStoppedOrLost(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
+		case !cp.Ready && !cp.Done:
 			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}
+	return progressVerdict{done: a.verb != Restart || st.State != topology.AppRolling, waitReason: statustext.NotSteady(st)}
+}
 
-	if a.verb == Restart && st.State == topology.AppRolling {
-		return progressVerdict{waitReason: statustext.NotSteady(st)}
-	}
-	wait := a.finalMirrorSyncReason(st)
-	return progressVerdict{done: wait == "", waitReason: wait}
+func stoppedVerdict(st AppStatus, target string) progressVerdict {
+	return failedVerdict(OutcomeStopped, st, "%s is stopped; to run it: %s", target, phrase.FormatCommand("start", target))
 }
 
 // finalMirrorSyncReason returns a progress line while a stopped copy still sends its last writes to its mirror, or else
@@ -141,7 +170,7 @@ func (a controlAction) startFailure(st AppStatus) error {
 
 	for _, cp := range st.Copies {
 		switch {
-		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
+		case cp.Retrying || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
 			return rolloutOnHoldVerdict(st).fail
 		case cp.State == topology.CopyFailed && !mayAwaitTurn:
@@ -172,7 +201,11 @@ func (a controlAction) judgeJob(st AppStatus) progressVerdict {
 // not fail a restart of the others.
 func judgeAppConverged(st AppStatus) progressVerdict {
 	if v := judgePlacedCopies(st.Version, st); v.done {
-		return progressVerdict{done: true, stableFor: v.stableFor, waitReason: statustext.NotSteady(st)}
+		v.waitReason = statustext.NotSteady(st)
+		return v.toleratingUnplacedCopies(map[string]string{st.App: st.Version}, []AppStatus{st})
+	}
+	if st.State == topology.AppSteady && len(st.Copies) == 0 && st.Kind == intent.KindPerHost {
+		return judgeAppWithoutCopies(st)
 	}
 	return progressVerdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st)}
 }
@@ -198,10 +231,4 @@ func outcomeVerb(o topology.RunOutcome) string {
 		return "failed"
 	}
 	return "been " + string(o)
-}
-
-// isStoppedOrLost reports whether a copy has no process, or is on a lost host.
-func isStoppedOrLost(cp CopyStatus) bool {
-	rests := cp.State == topology.CopyStopped || cp.State == topology.CopyPending || cp.State == topology.CopyFailed
-	return cp.State == topology.CopyLost || cp.Pid == 0 && rests
 }

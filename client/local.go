@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"net/url"
 	"strings"
@@ -23,14 +24,23 @@ func (l Local) Apps(ctx context.Context, app string) ([]AppStatus, error) {
 }
 
 // Control stops, starts or restarts the host's copies of an app, or one of them. It returns the
-// name of the host.
+// name of the host. A stop returns when the processes have ended.
 func (l Local) Control(ctx context.Context, verb Verb, target string) (host string, err error) {
 	if err := verb.validate(target); err != nil {
 		return "", err
 	}
 	app, query := splitTarget(target)
 	v, err := post[api.Version](ctx, l.client, "/v1/local/apps/"+url.PathEscape(app)+"/"+string(verb), query, nil)
-	return v.Host, err
+	if err != nil || verb != Stop {
+		return v.Host, err
+	}
+
+	g := controlCondition(Stop, target, api.ApplyResponse{})
+	g.source = fromLocalHost
+	if _, err := l.client.awaitCondition(ctx, g, g.limit); err != nil {
+		return v.Host, fmt.Errorf("stop %s on host %s: %w", target, v.Host, err)
+	}
+	return v.Host, nil
 }
 
 // Logs is Client.Logs for the host's copies. It follows only a single copy.

@@ -69,22 +69,13 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 		resp, err = c.deleteAppsOfSet(ctx, set, err)
 	}
 	c.warnOfLostProtection(resp)
-	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
-		all := progressVerdict{done: true}
-		for _, st := range list {
-			removed := func(ch intent.Change) bool { return ch.Kind == intent.ChangeApp && ch.Name == st.App }
-			if !slices.ContainsFunc(resp.Changes, removed) {
-				continue
-			}
-			v := c.withFetchedHosts(judgeDeletion)(ctx, []AppStatus{st})
-			if !v.done {
-				return v
-			}
-			all.result.Lost = append(all.result.Lost, v.result.Lost...)
-		}
-		return all
+	isKept := func(st AppStatus) bool {
+		return !slices.ContainsFunc(resp.Changes, func(ch intent.Change) bool { return ch.Kind == intent.ChangeApp && ch.Name == st.App })
 	}
-	return newChange(c, resp, err, waitCondition{resultApps: map[string]string{}, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+	judge := func(_ context.Context, list []AppStatus) progressVerdict {
+		return judgeDeletion(slices.DeleteFunc(slices.Clone(list), isKept))
+	}
+	return newChange(c, resp, err, waitCondition{resultApps: map[string]string{}, source: withLostDeleted, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
 }
 
 // deleteAppsOfSet deletes the apps of a set in one batch, and merges the answers. It returns denial if the caller sees no app.

@@ -59,9 +59,7 @@ func judgeSecretRollout(versions map[string]string, list []AppStatus) progressVe
 			running[st.App] = version
 		}
 	}
-	v := judgeRollout(running, list)
-	v.shortfall = nil // ignore unplaced copies, which a new secret value cannot cause
-	return v
+	return judgeRollout(running, list).toleratingUnplacedCopies(running, list) // a new value cannot leave a copy without a place
 }
 
 // DeleteSecret deletes a secret that no app uses.

@@ -19,6 +19,7 @@ type progressVerdict struct {
 	details   string        // extra progress text: indented lines, each preceded by a newline
 	stableFor time.Duration // how long the condition must stay met before the wait ends
 	shortfall error         // if done is set: the part of the request that could not be met
+	onTimeout error         // replaces the error of a timeout
 	note      string        // a message to report at once, unless the goal is reached
 
 	result Result // the outcome if done is set; Change.Wait fills in Result.Apps

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
 )
 
@@ -51,6 +52,9 @@ func judgeRollout(versions map[string]string, list []AppStatus) progressVerdict 
 		all.stableFor = max(all.stableFor, v.stableFor)
 		if all.shortfall == nil {
 			all.shortfall = v.shortfall
+		}
+		if all.onTimeout == nil {
+			all.onTimeout = v.onTimeout
 		}
 		if all.note == "" {
 			all.note = v.note
@@ -108,6 +112,8 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 	switch {
 	case st.Version != version:
 		return judgeVersionMismatch(version, st)
+	case st.State == topology.AppSteady && len(st.Copies) == 0 && !troubles.IsJob(st):
+		return judgeAppWithoutCopies(st)
 	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st):
 		return progressVerdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
@@ -134,7 +140,7 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 	// Otherwise a failed copy ends the wait.
 	if !st.Rollout.IsDeployingNewVersion() {
 		for _, cp := range st.Copies {
-			if cp.State != topology.CopyFailed || cp.Version != version {
+			if cp.State != topology.CopyFailed || cp.Retrying || cp.Version != version {
 				continue
 			}
 			if st.Kind == intent.KindOnce { // the leader has yet to record the end of the run
@@ -151,6 +157,15 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 			st.Copies[i].ID)
 	}
 	return v
+}
+
+// judgeAppWithoutCopies judges a steady app that has no copy. That is a success only if the app asks for none.
+func judgeAppWithoutCopies(st AppStatus) progressVerdict {
+	if st.Kind != intent.KindPerHost {
+		return judgeStop(st, "")
+	}
+	err := failedVerdict(OutcomeNoPlace, st, "%s has no copy, because no host takes one; compare its place block with ganglion hosts -o wide", st.App).fail
+	return progressVerdict{done: true, stableFor: unplacedGrace, shortfall: err}
 }
 
 func jobFailedVerdict(st AppStatus, why string) progressVerdict {
@@ -227,8 +242,8 @@ func isScheduleActive(st AppStatus) bool {
 const unplacedGrace = 3 * time.Second
 
 // judgePlacedCopies ends the wait for an app that cannot be scheduled in full. If some copies run, it waits until they are
-// updated and ready. If none runs, it waits for unplacedGrace. An unscheduled copy is then an error, unless it has lost its
-// host or is waiting for a specific one.
+// updated and ready. An unscheduled copy is then an error, unless it has lost its host or is waiting for a specific one. If
+// none runs, the wait fails after unplacedGrace.
 func judgePlacedCopies(version string, st AppStatus) (v progressVerdict) {
 	unplaced := statustext.Unplaced(st)
 	if len(unplaced) == 0 {
@@ -253,11 +268,29 @@ func judgePlacedCopies(version string, st AppStatus) (v progressVerdict) {
 	}
 
 	for _, cp := range unplaced {
-		if cp.WaitsFor == "" && !cp.HadPlace {
-			v.shortfall = failedVerdict(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
+		if !runs || cp.WaitsFor == "" && !cp.HadPlace {
+			v.shortfall = noPlaceError(st)
 			break
 		}
 	}
 	v.done = true
+	return v
+}
+
+func noPlaceError(st AppStatus) error {
+	return failedVerdict(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
+}
+
+// toleratingUnplacedCopies drops the error about copies without a place, unless one of the apps in versions has no other copy.
+func (v progressVerdict) toleratingUnplacedCopies(versions map[string]string, list []AppStatus) progressVerdict {
+	if e, ok := errors.AsType[*ChangeError](v.shortfall); !ok || len(statustext.Unplaced(e.App)) == 0 {
+		return v
+	}
+	v.shortfall = nil
+	for _, st := range list {
+		if versions[st.App] != "" && st.Kind != intent.KindSchedule && statustext.NonePlaced(st) {
+			v.shortfall = noPlaceError(st)
+		}
+	}
 	return v
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 const (
@@ -44,8 +45,18 @@ func (c *Client) Watch(ctx context.Context, app string) iter.Seq2[[]AppStatus, e
 type statusWatch struct {
 	client *Client
 	app    string // the app to watch; empty: all apps
+	source statusSource
 	cursor string
 }
+
+// statusSource selects the status that a statusWatch reads.
+type statusSource int
+
+const (
+	fromLeader      statusSource = iota
+	withLostDeleted              // also lists a deleted app whose copies may run on hosts that are lost
+	fromLocalHost                // only the copies of the agent's own host; it needs no leader
+)
 
 // next returns the next status, and retries transient errors. The status of a single app is a list of one. A missing app
 // is an error with api.CodeNotFound.
@@ -83,9 +94,12 @@ func (w *statusWatch) poll(ctx context.Context) ([]AppStatus, error) {
 }
 
 func (w *statusWatch) fetchAfter(ctx context.Context, after string) ([]AppStatus, error) {
-	list, cursor, err := w.client.StatusAfter(ctx, w.app, after)
+	if w.source == fromLocalHost {
+		return w.client.Local().Apps(ctx, w.app)
+	}
+	list, head, err := w.client.fetchStatus(ctx, queryOf("app", w.app, "after", after, "lost", flagText(w.source == withLostDeleted)))
 	if err == nil {
-		w.cursor = cursor
+		w.cursor = head.Get(wire.HeaderCursor)
 	}
 	return list, err
 }

@@ -19,7 +19,7 @@ func trio(version string) string {
 }
 
 // otherApps declares a per_host app, an app with a volume and a job. A singleton would add
-// the wait for its lease; TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained covers it in virtual time.
+// the wait for its lease; TestCommandsEndPromptlyWhileAHostIsOffOrDrained covers it in virtual time.
 func otherApps(version string) string {
 	return fmt.Sprintf(`
 app "each" {
@@ -59,7 +59,7 @@ func TestCommandsDoWhatTheyCanAndReportTheRestWhileAHostIsOff(t *testing.T) {
 	run(0, "all 4 apps run", "apply", h.File("one.hcl", trio("100001")+otherApps("100001")))
 	run(0, "runs on "+off.Name, "move", "db", off.Name)
 	off.Crash()
-	applied := run(0, " waits for "+off.Name+" (off for ", "apply", h.File("two.hcl", trio("100002")+otherApps("100002")))
+	applied := run(1, " waits for "+off.Name+" (off for ", "apply", h.File("two.hcl", trio("100002")+otherApps("100002")))
 	for _, text := range []string{"web: 2 of 3 updated and ready", "each: 2 of 3 updated and ready", "db/0 waits for " + off.Name} {
 		if !strings.Contains(applied, text) {
 			t.Errorf("apply does not say %q:\n%s", text, applied)

@@ -25,8 +25,11 @@ func (c *copyPlan) applyReport() {
 func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" }
 
 // isConfirmedStopped reports whether the host has received the instruction to stop the copy, and reports no process for it.
-func (c *copyPlan) isConfirmedStopped() bool {
-	return c.host.reporting && c.host.obs.SliceIndex >= c.Generation && (!c.reported || c.obs.IsStopped() || c.reportCurrent && c.obs.State == topology.CopyFailed)
+func (c *copyPlan) isConfirmedStopped() bool { return c.host.reporting && c.wasReportedStopped() }
+
+// wasReportedStopped is isConfirmedStopped by the host's last report, however old.
+func (c *copyPlan) wasReportedStopped() bool {
+	return c.host.obs.SliceIndex >= c.Generation && (!c.reported || c.obs.IsStopped() || c.reportCurrent && c.obs.State == topology.CopyFailed)
 }
 
 // failedAtCurrentVersion reports whether a copy has failed at the current version.

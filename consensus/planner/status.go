@@ -31,7 +31,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 	sb := statusBuilder{view, sc, map[topology.CopyKey]topology.Recovery{}, dataStuckOnCordonedHosts(view)}
 	sc.markCopiesWithNoHost()
 	sb.markCopiesUnableToLeave(decision)
-	groups, withoutBackup := groupStatus(decided.view, view), view.dataLeftOutOfBackups()
+	groups, orphans, withoutBackup := groupStatus(decided.view, view), view.orphanStatuses(), view.dataLeftOutOfBackups()
 	list := make([]topology.AppStatus, 0, len(view.apps))
 	for i, a := range view.apps {
 		if a.IsJob() {
@@ -42,7 +42,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 
 		st := &list[len(list)-1]
 		st.Set, st.ServiceName, st.Created, st.NewMountHome = a.Set, a.Spec.Service, a.Created, a.newMountHome()
-		st.WithoutBackup = withoutBackup[st.App]
+		st.Orphans, st.WithoutBackup = orphans[st.App], withoutBackup[st.App]
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
 			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
 			if list := reasons[st.App]; len(list) > 0 {
@@ -171,7 +171,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	a := c.app
 	cs := topology.CopyStatus{
 		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: topology.CopyPending,
-		Ports: c.Ports, Why: why, NoPlace: c.noPlaceReason, Stays: c.stayReason,
+		Ports: c.Ports, Why: why, NoPlace: c.noPlaceReason, Stays: c.stayReason, Stop: c.stopState(),
 	}
 	cs.Returning = a.returnsTo != "" && c.Departure != nil
 	if c.noPlaceReason != "" {
@@ -203,6 +203,8 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
 		cs.Ready, cs.Done, cs.GaveUp = o.Ready && c.host.reporting, c.done && c.ready, c.reportCurrent && o.GaveUp && c.Generation >= a.RestartAt
+		cs.Settling = cs.Ready && !c.Stopped && !c.done && (!c.reportCurrent || o.ReadyFor < a.healthyFor)
+		cs.Retrying = o.State == topology.CopyFailed && !c.Stopped && (!c.reportCurrent || c.isOutdated() && !a.halted)
 		cs.Presumed = o.Ready && !c.host.reporting && !a.Spec.Singleton && (c.host.obs.Alive || c.host.obs.Hung)
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
@@ -275,7 +277,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	}
 
 	switch {
-	case a.Stopped:
+	case a.Stopped || a.isEachCopyStopped():
 		return topology.AppStopped, ""
 	case a.Rollout.Outcome == topology.OutcomeHeld:
 		return topology.AppHeld, st.Rollout.Reason

@@ -18,7 +18,7 @@ const (
 	AppSteady   AppState = "steady"   // the app runs as declared
 	AppDegraded AppState = "degraded" // some copies are not healthy
 	AppHeld     AppState = "held"     // a change failed and was halted
-	AppStopped  AppState = "stopped"  // a user has stopped the app
+	AppStopped  AppState = "stopped"  // a user has stopped the app, or each of its copies
 )
 
 // AppStatus is the status of an app.
@@ -33,6 +33,10 @@ type AppStatus struct {
 	Copies  []CopyStatus `json:"copies"`
 	Rollout Rollout      `json:"rollout,omitzero"` // the rollout that is under way, or else the last one
 	Frozen  bool         `json:"frozen,omitempty"`
+
+	// Orphans lists the copies that were taken from a host, and may still run there. While the app has copies to run, it
+	// lists only those whose hosts do not answer.
+	Orphans []CopyStatus `json:"orphans,omitempty"`
 
 	// Created distinguishes the app from a deleted app of the same name. The app that was declared later has the higher
 	// number.
@@ -285,7 +289,23 @@ type CopyStatus struct {
 	LeftOutBy []string `json:"left_out_by,omitempty"`
 	// Presumed is true if the copy presumably serves, although it does not count as ready: its host runs, but does not report.
 	Presumed bool `json:"presumed,omitempty"`
+	// Settling is true while the copy is ready, but has not yet been so for update.healthy_for since its last start.
+	Settling bool `json:"settling,omitempty"`
+	// Retrying is true if the copy has failed, and a later command starts it again.
+	Retrying bool `json:"retrying,omitempty"`
+	// Stop is set if the copy is not meant to run.
+	Stop StopState `json:"stop,omitempty"`
 }
+
+// StopState says how far the stop of a copy has come.
+type StopState string
+
+// The states of a stop.
+const (
+	StopUnderWay    StopState = "under_way"
+	StopConfirmed   StopState = "confirmed"   // the copy has no process
+	StopUnconfirmed StopState = "unconfirmed" // the copy's host does not answer, so the copy may run on
+)
 
 // PublishedAt returns the address at which the host of a copy publishes a port. It is not valid if
 // the port is not published. s may be nil.

@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -10,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
@@ -76,6 +78,9 @@ func (ctl *Control) actOnApp(ctx context.Context, tx *transaction, req AppAction
 			cmd = state.Command{RestartApp: &state.RestartApp{App: app, N: n}}
 		}
 	case "restart":
+		if err := checkNotStopped(tx.latest(), app, n); err != nil {
+			return api.ApplyResponse{}, err
+		}
 		cmd.RestartApp = &state.RestartApp{App: app, N: n}
 	case "dismiss":
 		stored, _ := tx.latest().App(app)
@@ -84,6 +89,28 @@ func (ctl *Control) actOnApp(ctx context.Context, tx *transaction, req AppAction
 		return api.ApplyResponse{}, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", app, req.Verb)
 	}
 	return tx.change(ctx, cmd)
+}
+
+// checkNotStopped refuses the restart of an app or copy that users have stopped, because it would start nothing. The restart
+// of a job is a request for a run, and waits for the job's start.
+func checkNotStopped(s *state.State, app string, n *int) error {
+	a, declared := s.App(app)
+	if !declared || a.IsJob() {
+		return nil
+	}
+	runs := func(p state.Placement) bool { return !slices.Contains(a.StoppedCopies, p.N) }
+	target, stopped := app, app
+	if n != nil {
+		target = topology.CopyKey{App: app, N: *n}.String()
+	}
+	switch {
+	case a.Stopped, n == nil && len(a.StoppedCopies) > 0 && !slices.ContainsFunc(s.PlacementsOf(app), runs):
+	case n != nil && slices.Contains(a.StoppedCopies, *n):
+		stopped = target
+	default:
+		return nil
+	}
+	return api.Errorf(api.CodeRejected, "restart %s: %s is stopped; to run it: %s", target, stopped, phrase.FormatCommand("start", stopped))
 }
 
 // rollOutSecrets declares the apps again, unchanged except for the current values of the named secrets.

@@ -21,6 +21,7 @@ const maxStatusWait = 25 * time.Second
 type StatusQuery struct {
 	App   string // only this app; the answer then has exactly one status
 	After string // the cursor of an earlier answer; the read then waits up to maxStatusWait for a change
+	Lost  bool   // also list each deleted app whose copies may still run on lost hosts
 }
 
 func (q StatusQuery) target() string { return q.App }
@@ -42,14 +43,14 @@ func (ctl *Control) getStatus(ctx context.Context, tx *transaction, q StatusQuer
 		if err := tx.caller.CheckCovers("read the status of", app); err != nil && !ctl.isDeletedFromCallersProject(tx.caller, app) {
 			return Status{}, err
 		}
-		st, err := ctl.appStatus(ctx, tx, app)
+		st, err := ctl.appStatus(ctx, tx, q)
 		if _, ok := tx.caller.Worker(); ok {
 			st, cursor = rights.StatusForWorker(st), ""
 		}
 		return Status{Apps: []topology.AppStatus{st}, Cursor: cursor}, err
 	}
 
-	all, err := ctl.statuses(ctx, tx)
+	all, err := ctl.statuses(ctx, tx, q.Lost)
 	hidden := func(st topology.AppStatus) bool {
 		return !tx.caller.Rights().Covers(st.App) && !ctl.isDeletedFromCallersProject(tx.caller, st.App)
 	}
@@ -103,12 +104,16 @@ func (ctl *Control) awaitStatusChange(ctx context.Context, lastCursor string) {
 }
 
 // statuses returns the status of every app from a linearizable read.
-func (ctl *Control) statuses(ctx context.Context, tx *transaction) ([]topology.AppStatus, error) {
+func (ctl *Control) statuses(ctx context.Context, tx *transaction, lost bool) ([]topology.AppStatus, error) {
 	state, err := tx.read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return ctl.describeApps(ctx, tx.caller, state), nil
+	all := ctl.describeApps(ctx, tx.caller, state)
+	if lost {
+		all = withDeletedAppsOnLostHosts(all, state, ctl.leader.Observations(state))
+	}
+	return all, nil
 }
 
 func (ctl *Control) describeApps(ctx context.Context, caller rights.Caller, state *state.State) []topology.AppStatus {
@@ -128,17 +133,17 @@ func (ctl *Control) describeApps(ctx context.Context, caller rights.Caller, stat
 }
 
 // appStatus returns the status of one app, or an error if the app is unknown.
-func (ctl *Control) appStatus(ctx context.Context, tx *transaction, app string) (topology.AppStatus, error) {
-	all, err := ctl.statuses(ctx, tx)
+func (ctl *Control) appStatus(ctx context.Context, tx *transaction, q StatusQuery) (topology.AppStatus, error) {
+	all, err := ctl.statuses(ctx, tx, q.Lost)
 	if err != nil {
 		return topology.AppStatus{}, err
 	}
 	for _, st := range all {
-		if st.App == app {
+		if st.App == q.App {
 			return st, nil
 		}
 	}
-	return topology.AppStatus{}, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", app, ctl.self.MeshName())
+	return topology.AppStatus{}, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", q.App, ctl.self.MeshName())
 }
 
 // deletedAppStatuses lists the deleted apps of which hosts still report copies. Such an app stays visible until its
@@ -173,6 +178,25 @@ func (ctl *Control) deletedAppStatuses(state *state.State, obs state.Observation
 	return out
 }
 
+// withDeletedAppsOnLostHosts adds to a list the copies of deleted apps that lost hosts may still run, as AppStatus.Orphans.
+func withDeletedAppsOnLostHosts(all []topology.AppStatus, state *state.State, obs state.Observations) []topology.AppStatus {
+	for orphan := range state.EachOrphan() {
+		host := obs.Hosts[orphan.Host]
+		last, reported := host.Copies[orphan.Key()]
+		if _, declared := state.App(orphan.App); declared || host.Alive || host.HasRecentReport() || reported && last.IsStopped() {
+			continue
+		}
+		i := slices.IndexFunc(all, func(st topology.AppStatus) bool { return st.App == orphan.App })
+		if i < 0 {
+			i, all = len(all), append(all, topology.AppStatus{App: orphan.App, Kind: "replicated", State: topology.AppPending, Copies: []topology.CopyStatus{}})
+		}
+		all[i].Orphans = append(all[i].Orphans, topology.CopyStatus{
+			ID: orphan.Key().String(), Host: orphan.Host, State: topology.CopyLost, Ports: map[string]int{}, Stop: topology.StopUnconfirmed,
+		})
+	}
+	return all
+}
+
 // addHostAddrsAndNotes fills in the address and the notes of each copy's host.
 func (ctl *Control) addHostAddrsAndNotes(copies []topology.CopyStatus) {
 	now := time.Now()
@@ -194,7 +218,7 @@ func (q EndpointsQuery) target() string { return q.App }
 
 // listEndpoints lists where the ready copies of an app are reached.
 func (ctl *Control) listEndpoints(ctx context.Context, tx *transaction, q EndpointsQuery) ([]api.Endpoint, error) {
-	st, err := ctl.appStatus(ctx, tx, q.App)
+	st, err := ctl.appStatus(ctx, tx, StatusQuery{App: q.App})
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ var allowedFields = map[string]string{
 	"topology.CopyData":     "Copy Host OlderHost",
 	"topology.CopyKey":      "App",
 	"state.CopyFacts":       "Version State SmokeEnd",
-	"topology.CopyStatus":   "ID Host Addr Version State Role WaitsFor Selected",
+	"topology.CopyStatus":   "ID Host Addr Version State Role WaitsFor Selected Stop",
 	"state.Data":            "Origin",
 	"topology.GroupStatus":  "Apps Host To Starting",
 	"state.HeldLease":       "App Boot",

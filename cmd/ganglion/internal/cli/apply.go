@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -200,6 +201,12 @@ func (a *applyCmd) confirmUpgrade(m client.MovedTag) bool {
 func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.ApplyResponse], intents intent.Intents) error {
 	begun := time.Now()
 	result, err := change.Wait(ctx, a.timeout)
+	if failed, ok := errors.AsType[*client.ChangeError](err); ok && failed.Outcome == client.OutcomeNoPlace {
+		others := slices.DeleteFunc(result.Apps, func(st topology.AppStatus) bool { return st.App == failed.App.App })
+		for _, line := range a.cli.describeUnplacedCopies(ctx, others) {
+			fmt.Fprintln(a.cli.errs, line)
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("apply: %w", err)
 	} else if len(change.Response.Versions) == 0 {
@@ -256,6 +263,8 @@ func applySummary(versions map[string]string, intents intent.Intents, apps ...to
 	for _, app := range intents.Apps {
 		if app.Kind() == intent.KindOnce || app.Kind() == intent.KindSchedule {
 			jobs++
+		} else if app.Count != nil && *app.Count == 0 && len(versions) == 1 {
+			return fmt.Sprintf("%s %s is declared without copies", app.Name, versions[app.Name])
 		}
 		if len(versions) == 1 {
 			return fmt.Sprintf("%s %s %s", app.Name, versions[app.Name], statustext.SuccessPhraseForKind(app.Kind()))

@@ -51,7 +51,8 @@ type cli struct {
 	progressLines int            // number of progress lines currently shown at the end of standard error
 	showsLayers   bool           // print a line for each layer of a pushed image
 
-	stderrMu    sync.Mutex       // guards progressLines and heldNotices
+	progressLog *progressLog     // takes the progress messages if standard error is no terminal; nil: they are dropped
+	stderrMu    sync.Mutex       // guards progressLines, progressLog and heldNotices
 	heldNotices *strings.Builder // buffers failover notices during a full-screen view; nil: print them at once
 
 	interrupted   <-chan struct{} // closed at a signal
@@ -110,6 +111,9 @@ func Run(ctx context.Context, version string, args []string) int {
 			return 0
 		}
 	}
+	if !c.errIsTerminal {
+		c.progressLog = &progressLog{mu: &c.stderrMu, out: c.errs, begun: time.Now()}
+	}
 	defer c.exitAfterSignal(ctx)()
 	return c.run(ctx, args)
 }
@@ -131,6 +135,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	root.SetOut(c.out)
 	root.SetErr(c.errs)
 	cmd, err := root.ExecuteContextC(ctx)
+	c.showProgress("")
 
 	if c.client != nil {
 		c.client.Close()
@@ -191,7 +196,7 @@ func exitCode(cmd *cobra.Command, err error) int {
 		code = exitErr.code
 	case isCode(err, api.CodeInvalid), isCode(err, api.CodeNotYet):
 		code = exitUsage
-	case isCode(err, api.CodeUnknown):
+	case isCode(err, api.CodeUnknown), outcomeOf(err) == client.OutcomeUnknown && !errors.Is(err, context.Canceled):
 		code = exitUnknown
 	}
 	if cmd != nil && (cmd.Name() == "plan" || cmd.Name() == "diff") && !errors.Is(err, errChanges) {

@@ -324,13 +324,13 @@ func TestDeleteBlocksUntilGone(t *testing.T) {
 		t.Errorf("%+v after %d looks", got, f.count("/v1/status"))
 	}
 
-	t.Run("copies on a lost host are told, not waited for", func(t *testing.T) {
+	t.Run("a copy on a lost host leaves the outcome unknown", func(t *testing.T) {
 		f := newFakeAgent(t)
 		f.answer("DELETE /v1/apps/web", api.ApplyResponse{})
-		f.answer("GET /v1/hosts", []api.Host{{Name: "h1", Status: "alive"}, {Name: "h2", Status: "failed"}})
-		f.answers("GET /v1/status", on("h1", "h2"), on("h2"))
+		lost := topology.AppStatus{App: "web", Orphans: []topology.CopyStatus{{ID: "web/2", Host: "h2", State: topology.CopyLost}}}
+		f.answers("GET /v1/status", on("h1"), lost)
 		got := f.run("delete", "web", "--yes")
-		if got.code != 0 || !strings.Contains(got.errs, "web/2 was on h2, which is lost") {
+		if got.code != exitUnknown || !strings.Contains(got.errs, "web/2 may still run on h2") {
 			t.Errorf("%+v", got)
 		}
 	})

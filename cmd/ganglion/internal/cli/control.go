@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
-	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
 // target is a parsed argument of the form APP or APP/COPY.
@@ -115,20 +115,28 @@ func (c *stopStartRestartCmd) awaitAndPrint(ctx context.Context, t target, chang
 		if err != nil {
 			return fmt.Errorf("%s %s: %w", c.verb, t, err)
 		}
-		c.printCopyWarnings(ctx, t, result.Apps[0])
+		st := result.Apps[0]
+		c.printCopyWarnings(ctx, t, st)
 		switch {
 		case result.Run != nil:
 			line += "; its run is done: " + orDash(textfile.OneLine(result.Run.Why))
-		case c.verb != "stop" && statustext.NonePlaced(result.Apps[0]):
-			line = "nothing runs yet; it starts once a host can run it"
+		case c.verb == "stop" || t.copy != "" || troubles.IsJob(st):
+		case len(st.Copies) == 0:
+			line = "has no copies"
+		default:
+			for _, cp := range st.Copies {
+				if cp.Stop != "" {
+					line += "; " + cp.ID + " stays stopped"
+				}
+			}
 		}
 	}
 	fmt.Fprintf(c.cli.out, "%s: %s\n", t, line)
 	return nil
 }
 
-// printCopyWarnings prints the copies that a stop, start or restart could not fully act on: unplaced copies, copies on
-// lost hosts, and stopped copies whose mirror is behind.
+// printCopyWarnings prints the copies that a stop, start or restart could not fully act on: unplaced copies, and
+// stopped copies whose mirror is behind.
 func (c *stopStartRestartCmd) printCopyWarnings(ctx context.Context, t target, st topology.AppStatus) {
 	if c.verb != "stop" {
 		for _, line := range c.cli.describeUnplacedCopies(ctx, []topology.AppStatus{st}) {
@@ -137,11 +145,6 @@ func (c *stopStartRestartCmd) printCopyWarnings(ctx context.Context, t target, s
 		return
 	}
 	warnOfLaggingMirrors(c.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
-	for _, cp := range st.Copies {
-		if cp.State == topology.CopyLost && (t.copy == "" || cp.ID == t.String()) {
-			fmt.Fprintf(c.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)
-		}
-	}
 }
 
 func (c *stopStartRestartCmd) pastTense() string {
@@ -228,12 +231,8 @@ func awaitDeleted(
 	ctx context.Context, c *cli, label string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration,
 ) error {
 	if !detach {
-		result, err := change.Wait(ctx, timeout)
-		if err != nil {
+		if _, err := change.Wait(ctx, timeout); err != nil {
 			return fmt.Errorf("delete %s: %w", label, err)
-		}
-		for _, cp := range result.Lost {
-			fmt.Fprintf(c.errs, "%s was on %s, which is lost: it ends there if the host comes back\n", cp.ID, cp.Host)
 		}
 	}
 

@@ -190,10 +190,13 @@ func (c *cli) stateColourer(enabled bool) func(string) string {
 }
 
 // showProgress replaces the progress message on the terminal, and "" clears it. Lines after the first are shown only if they
-// are indented, which marks them as details. Without a terminal it prints nothing.
+// are indented, which marks them as details. Without a terminal the message goes to the progressLog.
 func (c *cli) showProgress(text string) {
 	c.stderrMu.Lock()
 	defer c.stderrMu.Unlock()
+	if c.progressLog != nil {
+		c.progressLog.set(text)
+	}
 	if !c.errIsTerminal || text == "" && c.progressLines == 0 {
 		return
 	}

@@ -342,7 +342,8 @@ func TestControlCommandsWaitForTheirEffect(t *testing.T) {
 	}{
 		{"stop web", "/v1/apps/web/stop", []any{stopping, stopping, stopped}, 0, "web: stopped\n", 3},
 		{"stop web/0", "/v1/apps/web/stop", []any{stopping, stopped}, 0, "web/0: stopped\n", 2},
-		{"start web", "/v1/apps/web/start", []any{stopped, steady}, 0, "web: started\n", 2},
+		{"start web", "/v1/apps/web/start", []any{rolling, steady}, 0, "web: started\n", 2},
+		{"start web", "/v1/apps/web/start", []any{stopped}, 1, "start web: web is stopped; to run it: ganglion start web\n", 1},
 		{"restart web", "/v1/apps/web/restart", []any{rolling, steady}, 0, "web: restarted\n", 2},
 		{"restart web/0", "/v1/apps/web/restart", []any{rolling, steady}, 0, "web/0: restarted\n", 2},
 		{"restart web", "/v1/apps/web/restart", []any{rolling, held}, 1, "restart web: web is held: bad\n", 2},
@@ -362,7 +363,8 @@ func TestControlCommandsWaitForTheirEffect(t *testing.T) {
 	}
 	f := newFakeAgent(t)
 	f.answer("POST /v1/local/apps/web/stop", api.Version{Host: "h1"})
-	if got := f.run("stop", "--local", "web"); got.code != 0 || got.out != "web: stopped on host h1\n" {
+	f.answers("GET /v1/local/status", []topology.AppStatus{stopping}, []topology.AppStatus{stopped})
+	if got := f.run("stop", "--local", "web"); got.code != 0 || f.count("/v1/local/status") != 2 || got.out != "web: stopped on host h1\n" {
 		t.Errorf("local: %+v", got)
 	}
 }

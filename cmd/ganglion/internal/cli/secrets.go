@@ -184,7 +184,7 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 	}
 
 	_, err = change.Wait(ctx, s.timeout)
-	failed := err != nil && outcomeOf(err) != client.OutcomeTimedOut && outcomeOf(err) != client.OutcomeUnknown
+	failed := err != nil && !slices.Contains([]client.Outcome{client.OutcomeTimedOut, client.OutcomeUnknown, client.OutcomeNoPlace}, outcomeOf(err))
 	switch {
 	case failed && !s.req.Rollback:
 		return fmt.Errorf("roll out secret %s v%d: %w; the next apply tries v%d again: set another value, or run ganglion secret rollback %s",

@@ -74,9 +74,9 @@ func missingHosts() []missingHost {
 	}
 }
 
-// TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained: with one host off, and then drained, every command ends soon
-// after the possible work is done, with accurate output and exit code 0.
-func TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
+// TestCommandsEndPromptlyWhileAHostIsOffOrDrained: with one host off, and then drained, every command ends soon
+// after the possible work is done, with accurate output. It exits with 0 if a copy serves, or if the stop is confirmed.
+func TestCommandsEndPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, tc := range missingHosts() {
 		t.Run(tc.name, func(t *testing.T) {
@@ -85,42 +85,49 @@ func TestCommandsSucceedPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
 				m.Form()
 				m.Apply(tc.app)
 				limit := 10 * time.Second // includes the work
-				run := func(want, stdin string, args ...string) {
+				run := func(code int, want, stdin string, args ...string) {
 					t.Helper()
 					got, took := onMesh(t, m, stdin, args...)
 					t.Logf("%v: exit %d after %s: %s%s", args, got.code, took, got.out, got.errs)
-					if got.code != 0 || took > limit || !strings.Contains(got.out+got.errs, want) {
+					if got.code != code || took > limit || !strings.Contains(got.out+got.errs, want) {
 						t.Errorf("%v: exit %d after %s, want %q:\n%s%s", args, got.code, took, want, got.out, got.errs)
 					}
 				}
-				run("web ", declared(t, tc.app, "1"), "apply", "-")
+				run(0, "web ", declared(t, tc.app, "1"), "apply", "-")
+				down, stop, stopped := 0, exitUnknown, "may still run on h3"
+				if len(tc.app.Volumes) > 0 { // the only copy waits for h3
+					down = exitFailed
+				}
+				if tc.app.Singleton || tc.app.Once { // the lease on h3 has ended, or the run
+					stop, stopped = 0, "web: stopped"
+				}
 				off := m.Host("h3")
 				off.Crash()
 				const failover = 20 * time.Second // to detect the loss, and for the lease of a singleton to end
 				limit += failover
-				run("", declared(t, tc.app, "2"), "apply", "-") // before the loss is detected
+				run(down, "", declared(t, tc.app, "2"), "apply", "-") // before the loss is detected
 				limit -= failover
 				away, restarted, started := time.Minute, "web: restarted", "web: started"
 				if len(tc.app.Volumes) > 0 {
-					away, restarted, started = 5*time.Minute, "web: nothing runs yet", "web: nothing runs yet" // an hour costs 6 s of CPU
+					away, restarted, started = 5*time.Minute, tc.want, tc.want // an hour costs 6 s of CPU
 				}
 				virtual.Sleep(away)
-				run(tc.want, declared(t, tc.app, "3"), "apply", "-")
-				run(restarted, "", "restart", "web")
-				run(tc.want, "", "rollback", "web")
-				run("stopped", "", "stop", "web")
-				run(started, "", "start", "web")
+				run(down, tc.want, declared(t, tc.app, "3"), "apply", "-")
+				run(down, restarted, "", "restart", "web")
+				run(down, tc.want, "", "rollback", "web")
+				run(stop, stopped, "", "stop", "web")
+				run(down, started, "", "start", "web")
 				off.Start()
 				m.AwaitMembers(time.Minute, 3)
-				run("drained", "", "drain", "h3", "--yes")
-				run(tc.last, declared(t, tc.app, "4"), "apply", "-")
-				run("takes copies again", "", "undrain", "h3")
+				run(0, "drained", "", "drain", "h3", "--yes")
+				run(down, tc.last, declared(t, tc.app, "4"), "apply", "-")
+				run(0, "takes copies again", "", "undrain", "h3")
 				m.Await(time.Minute, "all at one version", func(ctx context.Context) error { return atOneVersion(ctx, m) })
 				m.AwaitVoters(2*time.Minute, 3)
 				off.Crash()
 				virtual.Sleep(30 * time.Second)
-				run("drained", "", "drain", "h3", "--yes")
-				run("h3: removed", "", "remove", "h3", "--yes", "--force")
+				run(0, "drained", "", "drain", "h3", "--yes")
+				run(0, "h3: removed", "", "remove", "h3", "--yes", "--force")
 			})
 		})
 	}

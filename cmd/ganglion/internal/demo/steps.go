@@ -228,7 +228,13 @@ func (h *localHost) deleteApp(ctx context.Context, app string) error {
 	if err != nil || change == nil {
 		return err
 	}
-	return awaitChange(ctx, h, "end the copies of "+app, change)
+	return h.await(ctx, "end the copies of "+app, func() error {
+		_, err := change.Wait(ctx, StallTimeout)
+		if unknown, ok := errors.AsType[*client.ChangeError](err); ok && len(unknown.App.Orphans) > 0 {
+			return nil // the lost host confirms nothing, and the demo has killed its copies
+		}
+		return err
+	})
 }
 
 // awaitDeletion repeats a deletion whose outcome is unknown. If the repetition finds nothing, the first try has succeeded.
