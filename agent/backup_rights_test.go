@@ -67,7 +67,7 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 	longer.Prune = true
 	apply(ci, longer)
 
-	// With all rights, the same changes give a warning.
+	// With all rights, the same changes are risks. The rollback only warns, because it leaves no volume to back up.
 	has := func(lines []string, text string) {
 		t.Helper()
 		if !slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) }) {
@@ -84,9 +84,9 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 	failsWith(t, h.Post(t.Context(), "/v1/apply", nil, shorter, nil), api.CodeRejected, "--accept shorter-keep")
 	shorter.Accept = []api.RiskKind{api.RiskShorterKeep}
 	has(apply(h.Client, shorter).BackupWarnings, "shop gets a shorter keep")
-	failsWith(t, h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{}, nil), api.CodeRejected, "--accept backup-ends")
+	failsWith(t, h.Post(t.Context(), "/v1/apply", nil, shop("data", nil), nil), api.CodeRejected, "--accept backup-ends")
 	var back api.RollbackResponse
-	if err := h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{Accept: []api.RiskKind{api.RiskBackupEnds}}, &back); err != nil {
+	if err := h.Post(t.Context(), "/v1/apps/shop/rollback", nil, api.RollbackRequest{}, &back); err != nil {
 		t.Fatal(err)
 	}
 	has(back.BackupWarnings, "shop loses its backup")

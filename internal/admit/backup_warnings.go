@@ -62,11 +62,8 @@ func meshBackupRisks(in intent.Intents, st *state.State) (risks []api.Risk) {
 }
 
 // ProtectionRisks returns the risks of a changed declaration that removes an app's mirror or backup, or keeps fewer backups.
-// An app that loses all its volumes has nothing left to protect, and the risk volume-files covers its files.
+// They only warn if the app loses all its volumes: nothing is left to protect, and the risk volume-files covers its files.
 func ProtectionRisks(was, next intent.App) (risks []api.Risk) {
-	if !next.KeepsData() {
-		return nil
-	}
 	_, hadMirror := was.Mirror()
 	if _, hasMirror := next.Mirror(); hadMirror && !hasMirror {
 		risks = api.NewRisks(api.RiskBackupEnds, was.Name, was.Name+" loses its mirror: no other host will have its data ready to run")
@@ -79,6 +76,9 @@ func ProtectionRisks(was, next intent.App) (risks []api.Risk) {
 			fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))...)
 	case b.To == before.To && !spec.KeepCovers(b.Keep, before.Keep):
 		risks = append(risks, api.NewRisks(api.RiskShorterKeep, was.Name, shorterRetentionText(was.Name, b.To))...)
+	}
+	if !next.KeepsData() {
+		return api.Accepting(risks, api.KindsOf(risks), false)
 	}
 	return risks
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -187,7 +188,7 @@ func (c *changePlanner) risksOf(present, next intent.App) (texts []string) {
 	if len(admit.WorkerRisks(c.State, c.Obs, present)) == 0 {
 		risks = append(risks, admit.WorkerRisks(c.State, c.Obs, next)...)
 	}
-	for _, r := range risks {
+	for _, r := range api.RefusedRisks(risks) {
 		texts = append(texts, OneLine(r.Text))
 	}
 	return texts
