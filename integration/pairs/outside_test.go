@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
@@ -202,4 +203,32 @@ func (b *book) spansLocked() (list []span) {
 		list = append(list, span{r.launch, r.ledgerID, b.writes[r.first()].at, b.writes[r.last()].at, b.writes[r.first()].parent == 0})
 	}
 	return list
+}
+
+// The copy writes on behind the cut, so none of these operations can do what it names.
+func TestOperationsOnACutOffCopyAreNoSuccess(t *testing.T) {
+	s := shape{kind: plain}
+	for _, v := range []via{viaCommand, viaClient} { // a request over HTTP returns at its commit
+		t.Run(string(v), func(t *testing.T) {
+			scripted(t, s, func(h *history, copy string) {
+				app := appOf(copy)
+				h.isolate(h.homeOf(copy))
+				h.wait(lostAfter)
+
+				h.manner = manner{via: v, waits: true}
+				for i, do := range []func() error{
+					func() error { return h.control(client.Restart, app) },
+					func() error { return h.update(s, false) },
+					func() error { return h.stop(app, time.Minute) },
+					func() error { return h.scale(app, 0) },
+					func() error { return h.delete(s) },
+				} {
+					if do() == nil {
+						h.t.Errorf("operation %d has succeeded", i)
+					}
+				}
+				h.manner.waits = false
+			})
+		})
+	}
 }
