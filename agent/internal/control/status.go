@@ -179,19 +179,24 @@ func (ctl *Control) deletedAppStatuses(state *state.State, obs state.Observation
 }
 
 // withDeletedAppsOnLostHosts adds to a list the copies of deleted apps that lost hosts may still run, as AppStatus.Orphans.
+// It includes those of a live host that has not reported, as after a change of the leader.
 func withDeletedAppsOnLostHosts(all []topology.AppStatus, state *state.State, obs state.Observations) []topology.AppStatus {
 	for orphan := range state.EachOrphan() {
 		host := obs.Hosts[orphan.Host]
 		last, reported := host.Copies[orphan.Key()]
-		if _, declared := state.App(orphan.App); declared || host.Alive || host.HasRecentReport() || reported && last.IsStopped() {
+		if _, declared := state.App(orphan.App); declared || host.HasRecentReport() || reported && last.IsStopped() {
 			continue
 		}
 		i := slices.IndexFunc(all, func(st topology.AppStatus) bool { return st.App == orphan.App })
 		if i < 0 {
 			i, all = len(all), append(all, topology.AppStatus{App: orphan.App, Kind: "replicated", State: topology.AppPending, Copies: []topology.CopyStatus{}})
 		}
+		stop := topology.StopUnconfirmed
+		if host.Alive {
+			stop = topology.StopUnderWay
+		}
 		all[i].Orphans = append(all[i].Orphans, topology.CopyStatus{
-			ID: orphan.Key().String(), Host: orphan.Host, State: topology.CopyLost, Ports: map[string]int{}, Stop: topology.StopUnconfirmed,
+			ID: orphan.Key().String(), Host: orphan.Host, State: topology.CopyLost, Ports: map[string]int{}, Stop: stop,
 		})
 	}
 	return all

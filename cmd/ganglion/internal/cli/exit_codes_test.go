@@ -73,6 +73,26 @@ func TestNoCommandSucceedsForACopyOnAHostThatIsCutOff(t *testing.T) {
 	})
 }
 
+func TestDeleteWaitsForALiveHostThatHasNotReportedToTheLeader(t *testing.T) {
+	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
+	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1, Labels: disks, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		db := preferringH3("db")
+		db.Volumes = map[string]intent.Volume{"data": {}}
+		expect(t, m, 0, "is ready", declared(t, db, "1"), "apply -")
+
+		m.Host("h3").SetSmallMTU(true)
+		m.Host("h1").Kill() // the leader forgets the reports
+		m.Host("h1").Start()
+		virtual.Sleep(30 * time.Second)
+		expect(t, m, exitUnknown, "db/0 may still run on h3", "", "delete db --yes --timeout 20s")
+		wantProcesses(t, m, "db", 1)
+
+		m.Host("h3").SetSmallMTU(false)
+		m.AwaitMembers(2*time.Minute, 3)
+	})
+}
+
 func TestCommandsThatEndCopiesWaitForTheirProcesses(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
