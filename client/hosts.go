@@ -29,37 +29,46 @@ func (c *Client) HostsWithData(ctx context.Context) ([]api.Host, error) {
 func hostPath(host, verb string) string { return "/v1/hosts/" + url.PathEscape(host) + "/" + verb }
 
 // Drain moves all copies off a host, and keeps new ones away until [Client.Undrain] is called. Copies that fit nowhere else
-// are stopped only if req.Stop is set. Otherwise they stay, and [Change.Wait] fails with OutcomeNoPlace.
+// are stopped only if req.Stop is set. Otherwise they stay, and [Change.Wait] fails with OutcomeNoPlace. If the host does not
+// answer and may still run a copy, the outcome is OutcomeUnknown.
 func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (*Change[struct{}], error) {
 	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), req)
 	// Any app may have to move off the host, so the wait watches all apps.
-	judge := c.withFetchedHosts(func(list []AppStatus, hosts []api.Host) progressVerdict {
-		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
-		if i < 0 {
-			return failedVerdict(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
-		}
-		return drainVerdict(hosts[i], list, req.Stop)
-	})
-	return newChange(c, struct{}{}, err, waitCondition{host: host, judge: judge, progressResetsTimeout: req.MoveData, limit: waitLimit{timeout: 10 * time.Minute}})
-}
-
-// withFetchedHosts adapts a judge function that also needs the list of hosts: the result fetches that list on each check.
-func (c *Client) withFetchedHosts(checkProgress func([]AppStatus, []api.Host) progressVerdict) func(context.Context, []AppStatus) progressVerdict {
-	return func(ctx context.Context, list []AppStatus) progressVerdict {
+	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
 		hosts, err := c.Hosts(ctx)
 		if err != nil {
 			return progressVerdict{waitReason: err.Error()}
 		}
-		return checkProgress(list, hosts)
+		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
+		if i < 0 {
+			return failedVerdict(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
+		}
+
+		// The list may predate the end of the drain, and then lacks the copies that a lost host may still run.
+		if hosts[i].Drain == topology.DrainDrained && hosts[i].Status != "alive" {
+			if list, err = c.Apps(ctx); err != nil {
+				return progressVerdict{waitReason: err.Error()}
+			}
+		}
+		return drainVerdict(hosts[i], list, req.Stop)
 	}
+	return newChange(c, struct{}{}, err, waitCondition{host: host, judge: judge, progressResetsTimeout: req.MoveData, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // drainVerdict checks the progress of a drain. The drain counts as failed once the only remaining copies fit on no other
 // host, unless the user has allowed stopping them.
 func drainVerdict(h api.Host, list []AppStatus, mayStop bool) progressVerdict {
 	switch h.Drain {
-	case topology.DrainDrained:
-		return progressVerdict{done: true}
+	case topology.DrainDrained: // a lost host counts as drained once no copy is placed on it
+		var left AppStatus
+		for _, st := range list {
+			for _, cp := range st.Orphans {
+				if cp.Host == h.Name {
+					left.Orphans = append(left.Orphans, cp)
+				}
+			}
+		}
+		return judgeStop(left, "")
 	case topology.DrainDraining:
 	default:
 		return failedVerdict(OutcomeSuperseded, AppStatus{}, "the drain was ended by somebody else (ganglion undrain)")

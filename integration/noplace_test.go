@@ -70,7 +70,7 @@ func TestCommandsDoWhatTheyCanAndReportTheRestWhileAHostIsOff(t *testing.T) {
 	run(0, "is done", "rollback", "job")
 	run(1, "(ganglion hosts)", "logs", "db")
 	run(2, "app db: ", "remove", off.Name)
-	run(0, "drained", "drain", off.Name, "--yes")
+	run(3, "may still run on "+off.Name, "drain", off.Name, "--yes")
 	run(0, "deleted", "delete", "db", "--yes", "--detach")
 	run(1, "--force", "remove", off.Name, "--yes")
 	run(0, "takes copies again", "undrain", off.Name)

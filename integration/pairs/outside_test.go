@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
@@ -231,4 +232,16 @@ func TestOperationsOnACutOffCopyAreNoSuccess(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDrainOfACutOffHostIsNoSuccess(t *testing.T) {
+	scripted(t, shape{kind: scratch, image: true}, func(h *history, copy string) {
+		home := h.homeOf(copy)
+		h.isolate(home)
+		h.wait(lostAfter)
+		h.manner.via = viaCommand
+		if err := h.drain(home, api.DrainRequest{}, time.Minute); api.CodeOf(err) != api.CodeUnknown {
+			h.t.Errorf("want an unknown outcome: %v", err)
+		}
+	})
 }

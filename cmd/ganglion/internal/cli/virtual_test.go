@@ -94,12 +94,12 @@ func TestCommandsEndPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
 					}
 				}
 				run(0, "web ", declared(t, tc.app, "1"), "apply", "-")
-				down, stop, stopped := 0, exitUnknown, "may still run on h3"
+				down, stop, stopped, drained := 0, exitUnknown, "may still run on h3", "may still run on h3"
 				if len(tc.app.Volumes) > 0 { // the only copy waits for h3
 					down = exitFailed
 				}
 				if tc.app.Singleton || tc.app.Once { // the lease on h3 has ended, or the run
-					stop, stopped = 0, "web: stopped"
+					stop, stopped, drained = 0, "web: stopped", "drained"
 				}
 				off := m.Host("h3")
 				off.Crash()
@@ -126,7 +126,7 @@ func TestCommandsEndPromptlyWhileAHostIsOffOrDrained(t *testing.T) {
 				m.AwaitVoters(2*time.Minute, 3)
 				off.Crash()
 				virtual.Sleep(30 * time.Second)
-				run(0, "drained", "", "drain", "h3", "--yes")
+				run(stop, drained, "", "drain", "h3", "--yes")
 				run(0, "h3: removed", "", "remove", "h3", "--yes", "--force")
 			})
 		})
