@@ -72,7 +72,8 @@ type waitCondition struct {
 	progressResetsTimeout bool      // progress restarts the timeout, even one that the caller gave
 	limit                 waitLimit // applies if the caller gives no timeout
 
-	hostBlocks bool // wait first until the hosts have taken their host blocks
+	hostBlocks bool     // wait first until the hosts have taken their host blocks
+	pruned     []string // wait last until the copies of these removed apps have ended
 }
 
 // waitLimit is the timeout of a wait, with the rules that extend it.
@@ -118,16 +119,25 @@ func (ch *Change[R]) Wait(ctx context.Context, timeout time.Duration) (Result, e
 			return Result{}, hostBlocksError(err)
 		}
 	}
-	if ch.goal.judge == nil {
+	result, err := ch.client.awaitGoal(ctx, ch.goal, timeout)
+	if err == nil && len(ch.goal.pruned) > 0 {
+		_, err = ch.client.awaitGoal(ctx, removalCondition(ch.goal.pruned), timeout)
+	}
+	return result, err
+}
+
+// awaitGoal waits for a goal, with its own limit if timeout is 0.
+func (c *Client) awaitGoal(ctx context.Context, goal waitCondition, timeout time.Duration) (Result, error) {
+	if goal.judge == nil {
 		return Result{}, nil
 	}
 
-	bound := ch.goal.limit
+	bound := goal.limit
 	if timeout > 0 {
 		bound = waitLimit{timeout: timeout}
 	}
-	bound.resetsOnProgress = bound.resetsOnProgress || ch.goal.progressResetsTimeout
-	return ch.client.awaitCondition(ctx, ch.goal, bound)
+	bound.resetsOnProgress = bound.resetsOnProgress || goal.progressResetsTimeout
+	return c.awaitCondition(ctx, goal, bound)
 }
 
 // awaitCondition watches the status until the goal is reached, the goal has become unreachable, or the timeout has passed.

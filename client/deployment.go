@@ -194,7 +194,7 @@ func (dep *Deployment) commit(ctx context.Context) (*Change[api.ApplyResponse], 
 	if len(resp.Versions) == 0 {
 		goal = waitCondition{}
 	}
-	goal.hostBlocks = awaitsHosts
+	goal.hostBlocks, goal.pruned = awaitsHosts, removedApps(resp.Changes)
 	return newChange(dep.client, resp, err, goal)
 }
 

@@ -69,13 +69,24 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 		resp, err = c.deleteAppsOfSet(ctx, set, err)
 	}
 	c.warnOfLostProtection(resp)
-	isKept := func(st AppStatus) bool {
-		return !slices.ContainsFunc(resp.Changes, func(ch intent.Change) bool { return ch.Kind == intent.ChangeApp && ch.Name == st.App })
+	return newChange(c, resp, err, removalCondition(removedApps(resp.Changes)))
+}
+
+func removedApps(changes []intent.Change) (apps []string) {
+	for _, ch := range changes {
+		if ch.Kind == intent.ChangeApp && ch.Op == intent.OpRemove {
+			apps = append(apps, ch.Name)
+		}
 	}
+	return apps
+}
+
+// removalCondition returns the goal that the copies of removed apps have ended.
+func removalCondition(apps []string) waitCondition {
 	judge := func(_ context.Context, list []AppStatus) progressVerdict {
-		return judgeDeletion(slices.DeleteFunc(slices.Clone(list), isKept))
+		return judgeDeletion(slices.DeleteFunc(slices.Clone(list), func(st AppStatus) bool { return !slices.Contains(apps, st.App) }))
 	}
-	return newChange(c, resp, err, waitCondition{resultApps: map[string]string{}, source: withLostDeleted, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+	return waitCondition{resultApps: map[string]string{}, source: withLostDeleted, judge: judge, limit: waitLimit{timeout: deleteTimeout}}
 }
 
 // deleteAppsOfSet deletes the apps of a set in one batch, and merges the answers. It returns denial if the caller sees no app.

@@ -9,11 +9,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // ControlSet stops, starts or restarts all apps of a set. Stop takes each app before the apps that it needs. Restart goes the
-// other way, and skips jobs. Start takes all apps at once, because their "after" fields already order them.
+// other way, and skips jobs and stopped apps. Start takes all apps at once, because their "after" fields already order them.
 //
 // The leader first checks all apps. ControlSet then calls await for the committed change of each app, before it goes on to
 // the apps that follow. A nil await waits as Change.Wait does by default. The error joins those of all apps.
@@ -71,6 +72,9 @@ func (c *Client) controlWaves(ctx context.Context, verb Verb, set string) ([][]s
 		if len(in.Apps) == 0 {
 			return nil, api.Invalidf("restart %s: the project has only jobs; name the one to run again", set)
 		}
+		if in.Apps, err = c.withoutStopped(ctx, set, in.Apps); err != nil {
+			return nil, err
+		}
 	}
 
 	waves := state.DependencyWaves(in.Apps)
@@ -81,6 +85,30 @@ func (c *Client) controlWaves(ctx context.Context, verb Verb, set string) ([][]s
 		waves = [][]string{slices.Concat(waves...)}
 	}
 	return waves, nil
+}
+
+// withoutStopped returns the apps of a set that a restart can take, and names the others in a notice.
+func (c *Client) withoutStopped(ctx context.Context, set string, apps []intent.App) ([]intent.App, error) {
+	list, err := c.Apps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var stopped []string
+	apps = slices.DeleteFunc(apps, func(app intent.App) bool {
+		isStopped := slices.ContainsFunc(list, func(st AppStatus) bool { return st.App == app.Name && st.State == topology.AppStopped })
+		if isStopped {
+			stopped = append(stopped, app.Name)
+		}
+		return isStopped
+	})
+
+	if len(apps) == 0 {
+		return nil, api.Errorf(api.CodeRejected, "restart %s: the project is stopped; to run it: ganglion start %[1]s/", set)
+	}
+	for _, app := range stopped {
+		c.notifyf(NoticeNote, "%s stays stopped", app)
+	}
+	return apps, nil
 }
 
 // newControlBatch returns a batch that stops, starts or restarts apps, and the change of each app.

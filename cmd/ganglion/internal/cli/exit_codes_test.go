@@ -93,6 +93,26 @@ func TestDeleteWaitsForALiveHostThatHasNotReportedToTheLeader(t *testing.T) {
 	})
 }
 
+func TestDrainAndPruneAreUnconfirmedWhileAHostIsCutOff(t *testing.T) {
+	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
+	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1, Labels: disks, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		expect(t, m, 0, "is ready", declared(t, preferringH3("web"), "1"), "apply - --set shop")
+		m.Isolate(m.Host("h3"))
+		virtual.Sleep(time.Minute)
+
+		expect(t, m, exitUnknown, "web/0 may still run on h3", "", "drain h3")
+		expect(t, m, exitUnknown, "web/0 may still run on h3", declared(t, virtual.App("site", 1), "1"), "apply - --set shop --prune")
+		wantProcesses(t, m, "web", 1)
+
+		m.Heal()
+		m.AwaitMembers(2*time.Minute, 3)
+		virtual.Sleep(time.Minute)
+		expect(t, m, 0, "h3: drained", "", "drain h3")
+		wantProcesses(t, m, "web", 0)
+	})
+}
+
 func TestCommandsThatEndCopiesWaitForTheirProcesses(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
@@ -103,6 +123,11 @@ func TestCommandsThatEndCopiesWaitForTheirProcesses(t *testing.T) {
 			expect(t, m, 0, "", "", line)
 			wantProcesses(t, m, "slow", 0)
 		}
+
+		expect(t, m, 0, "", "", "start slow --local")
+		expect(t, m, 0, "is ready", declared(t, slow, "2"), "apply - --set shop")
+		expect(t, m, 0, "is ready", declared(t, virtual.App("web", 1), "1"), "apply - --set shop --prune")
+		wantProcesses(t, m, "slow", 0)
 	})
 }
 
@@ -126,6 +151,23 @@ func TestAnAppWithoutARunningCopyIsNotCalledReady(t *testing.T) {
 		each := virtual.App("each", 1)
 		each.Count, each.PerHost, each.Place.Require = nil, true, []string{"host == 'h9'"}
 		expect(t, m, exitFailed, "each has no copy", declared(t, each, "1"), "apply -")
+	})
+}
+
+func TestRestartOfAProjectLeavesItsStoppedApps(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		for _, app := range []string{"web", "mailer"} {
+			expect(t, m, 0, "is ready", declared(t, virtual.App(app, 1), "1"), "apply - --set shop")
+		}
+		expect(t, m, 0, "mailer: stopped", "", "stop mailer")
+		expect(t, m, 0, "mailer stays stopped", "", "restart shop")
+		wantProcesses(t, m, "web", 1)
+		wantProcesses(t, m, "mailer", 0)
+
+		expect(t, m, 0, "web: stopped", "", "stop web")
+		expect(t, m, exitFailed, "to run it: ganglion start shop/", "", "restart shop")
+		expect(t, m, 0, "web: started", "", "start shop/")
 	})
 }
 

@@ -50,6 +50,12 @@ func TestDeletedProjectStartsEmptyOnlyOnRequest(t *testing.T) {
 		expect(t, m, 0, "", "", "delete shop --yes")
 
 		expect(t, m, 1, "apply --kept-data starts it from that data", "", "apply "+shop)
+		got := invocation{agent: m.Up()[0].Client, asks: true, stdin: "y\n"}.run(t, "apply", shop)
+		if _, err := os.Stat(rows); got.code != 0 || !strings.Contains(got.errs, "Start from that kept data? [y/N]") || err != nil {
+			t.Fatalf("apply at a terminal: %+v; the earlier rows: %v", got, err)
+		}
+
+		expect(t, m, 0, "", "", "delete shop --yes")
 		expect(t, m, 0, "ready", "", "apply --accept empty-start "+shop)
 		if _, err := os.Stat(rows); err == nil {
 			t.Error("the accepted empty start has the earlier rows")
