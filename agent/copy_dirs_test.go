@@ -152,7 +152,12 @@ func (h *host) renames(t *testing.T, from, to string) {
 		}
 		return good(preview.Data)
 	})
+	if err := h.Post(t.Context(), "/v1/apply", nil, req, nil); api.CodeOf(err) != api.CodeRejected {
+		t.Fatalf("a prune of data that is not accepted: %v", err)
+	}
+
 	var resp api.ApplyResponse
+	req.Accept = []api.RiskKind{api.RiskPruneData}
 	if err := h.Post(t.Context(), "/v1/apply", nil, req, &resp); err != nil {
 		t.Fatal(err)
 	}

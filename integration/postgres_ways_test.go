@@ -142,7 +142,7 @@ func (d *database) release() {
 	d.apply()
 }
 
-func (d *database) apply() {
+func (d *database) apply(flags ...string) {
 	name, text := "shop/db.hcl", ""
 	switch d.way {
 	case inBorrowedVolume:
@@ -152,13 +152,13 @@ func (d *database) apply() {
 	case inStateDir:
 		text = fmt.Sprintf(databaseWithoutVolume, images.Password, d.releases, "${state.dir}", "")
 	}
-	d.client.Must("apply", "--yes", d.client.File(name, text))
+	d.client.Must(append([]string{"apply", "--yes", d.client.File(name, text)}, flags...)...)
 }
 
 func (d *database) changeSecret() {
 	d.secrets++
 	if file := d.client.File("shop/token", fmt.Sprint("value number ", d.secrets)); d.way == inBorrowedVolume {
-		d.apply()
+		d.apply("--accept", "secret-change")
 	} else {
 		d.feed(file, "secret set token")
 	}
