@@ -98,6 +98,26 @@ func KeptDataOfNewApps(s *state.State, obs state.Observations, apps []intent.App
 	return list
 }
 
+// PredecessorsOfNewApps returns the copies of deleted apps that may still run under the name of a new app with volumes. Their
+// hosts list their data as kept only after they have stopped them.
+func PredecessorsOfNewApps(s *state.State, obs state.Observations, apps []intent.App) (list []state.Orphan) {
+	view := sync.OnceValue(func() *meshView { return newMeshView(s, obs) })
+	for _, spec := range apps {
+		if _, exists := s.AppEntry(spec.Name); exists || !spec.KeepsData() {
+			continue
+		}
+		for key, hosts := range view().orphans { // sorted below
+			for _, h := range hosts {
+				if key.App == spec.Name && (!h.Worker || placementNamesHost(spec, h.Name)) {
+					list = append(list, state.Orphan{App: key.App, N: key.N, Host: h.Name})
+				}
+			}
+		}
+	}
+	slices.SortFunc(list, func(x, y state.Orphan) int { return cmp.Or(state.CompareKeys(x.Key(), y.Key()), cmp.Compare(x.Host, y.Host)) })
+	return list
+}
+
 // DescribeEmptyStart describes the start of a new copy without the data that a host keeps under its name.
 func DescribeEmptyStart(k topology.KeptData, now time.Time) string {
 	return fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app", k.Copy, k.Host, formatDataSizeAndAge(k, now))

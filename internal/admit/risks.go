@@ -60,6 +60,12 @@ func keptDataRisks(st *state.State, obs state.Observations, apps []intent.App) (
 		risk.Kept = &k
 		risks = append(risks, risk)
 	}
+	for _, old := range planner.PredecessorsOfNewApps(st, obs, apps) {
+		if !slices.ContainsFunc(risks, func(r api.Risk) bool { return r.Kept != nil && r.Kept.Copy == old.Key() }) {
+			risks = append(risks, api.NewRisks(api.RiskKeptData, old.App, fmt.Sprintf("%s begins empty, and %s has not yet stopped the deleted copy of that name; "+
+				"its data can be taken once it has", old.Key(), old.Host))...)
+		}
+	}
 	return risks
 }
 

@@ -5,8 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 func TestApplyIsRefusedUntilItsRiskIsAccepted(t *testing.T) {
@@ -59,6 +61,27 @@ func TestDeletedProjectStartsEmptyOnlyOnRequest(t *testing.T) {
 		expect(t, m, 0, "ready", "", "apply --accept empty-start "+shop)
 		if _, err := os.Stat(rows); err == nil {
 			t.Error("the accepted empty start has the earlier rows")
+		}
+	})
+}
+
+func TestAppThatIsDeclaredAgainWhileItStopsDoesNotStartEmpty(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		db := virtual.App("db", 1)
+		db.Run.Command, db.Stop.Grace, db.Volumes = []string{"stubborn"}, 20*intent.Second, map[string]intent.Volume{"data": {}}
+		expect(t, m, 0, "is ready", declared(t, db, "1"), "apply -")
+		expect(t, m, 0, "", "", "cp "+seedDir(t)+" db:data/rows")
+
+		expect(t, m, 0, "", "", "delete db --yes --detach")
+		expect(t, m, 1, "h1 has not yet stopped the deleted copy", declared(t, db, "1"), "apply - --kept-data")
+		for range 60 {
+			expect(t, m, 1, "say --accept empty-start", declared(t, db, "1"), "apply -")
+			virtual.Sleep(500 * time.Millisecond)
+		}
+		expect(t, m, 0, "db/0 has its kept data", declared(t, db, "1"), "apply - --kept-data")
+		if _, err := os.Stat(filepath.Join(m.Host("h1").CopyDir("db/0"), "state", "rows")); err != nil {
+			t.Error(err)
 		}
 	})
 }
