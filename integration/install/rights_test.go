@@ -65,7 +65,7 @@ func TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker(t *testing.T) {
 	}
 	deploy("ganglion login " + voter.addr + " --token " +
 		voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
-	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m compose.yaml; ganglion apply --set shop cron.hcl")
+	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m --accept worker-secrets compose.yaml; ganglion apply --set shop cron.hcl")
 	serves := func() {
 		t.Helper()
 		for i, h := range both {
