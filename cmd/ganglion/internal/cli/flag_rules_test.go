@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -117,5 +118,18 @@ func TestHarmlessFlagWithoutEffectGetsANote(t *testing.T) {
 	}
 	if r = (invocation{}).run(t, "scale", "web", "2", "--detach=false", "--timeout", "1m"); strings.Contains(r.errs, "no effect") {
 		t.Errorf("scale printed %q", r.errs)
+	}
+}
+
+func TestRecoverOverSSHTypesACommandThatIsAccepted(t *testing.T) {
+	var r rebuildMeshCmd
+	r.Repository = "/srv/backups"
+	c := &cli{env: func(string) (string, bool) { return "", false }}
+	cmd, args, err := rootCommand(c).Find(r.remoteArgs(true))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmp.Or(cmd.ParseFlags(args), c.checkInput(cmd, cmd.Flags().Args())); err != nil {
+		t.Error(err)
 	}
 }

@@ -43,11 +43,7 @@ func (r *rebuildMeshCmd) runOverSSH(ctx context.Context, c *cli, dest string, ye
 		}
 	}
 
-	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+r.Repository,
-		"--mesh="+r.Mesh, "--timeout="+r.timeout.String(), fmt.Sprint("--yes=", yes))
-	if !r.At.IsZero() {
-		s.Args = append(s.Args, "--at="+r.At.Format(time.RFC3339))
-	}
+	s.Args = append(append(s.Args, "--", "ganglion"), r.remoteArgs(yes)...)
 	if c.interactive {
 		s.Args, s.Stdin = append(s.Args, "--ask"), c.in
 	}
@@ -59,4 +55,16 @@ func (r *rebuildMeshCmd) runOverSSH(ctx context.Context, c *cli, dest string, ye
 		return fmt.Errorf("recover at %s: %w; run the command again to go on", dest, err)
 	}
 	return nil
+}
+
+// remoteArgs returns the arguments that repeat this command on a host.
+func (r *rebuildMeshCmd) remoteArgs(yes bool) []string {
+	args := []string{"recover", "--login=local", "--from=" + r.Repository, "--timeout=" + r.timeout.String(), fmt.Sprint("--yes=", yes)}
+	if r.Mesh != "" {
+		args = append(args, "--mesh="+r.Mesh)
+	}
+	if !r.At.IsZero() {
+		args = append(args, "--at="+r.At.Format(time.RFC3339))
+	}
+	return args
 }
