@@ -36,7 +36,7 @@ func CheckStored(apps []intent.App, hosts []intent.Host) error {
 			return api.Errorf(api.CodeInvalid, "%v", err)
 		}
 	}
-	return cmp.Or(checkCompiles(all), checkPushed(all))
+	return cmp.Or(checkCompiles(all), checkPushed(intent.Intents{Apps: apps})) // all lacks the layers of images
 }
 
 func checkPushed(in intent.Intents) error {

@@ -117,3 +117,17 @@ func TestMeshWithABrokenReferenceIsRestored(t *testing.T) {
 		restoreAndShow(t, m, len(apps))
 	})
 }
+
+func TestSnapshotWithImagesAndFilesOfAProjectIsRestored(t *testing.T) {
+	db := service("db", `environment: {DB_PASSWORD: sesame}, volumes: [data:/data, "./db.conf:/db.conf:ro"]`)
+	shop := composeDir(t, "shop", db+service("web", `ports: ["8080:80"]`)+dataVolume, "db.conf", "a = 1")
+	file := filepath.Join(t.TempDir(), "snapshot")
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "ready", "", "apply "+shop)
+		expect(t, m, 0, "", "", "snapshot save "+file)
+		expect(t, m, 0, "", "", "delete shop/web --yes")
+
+		expect(t, m, 0, "shop-web", "", "snapshot restore --yes "+file)
+		m.AwaitReady(time.Minute, "shop-web", 1)
+	})
+}
