@@ -29,6 +29,7 @@ var differences = map[string]struct{ page, apply, plan string }{
 	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {
 		page: "and no longer to your directory", apply: "writes will not reach ./backups, ./settings.json, ./site",
 	},
+	`up again: file /outside`: {page: "`ganglion stop` keeps them"},
 }
 
 func TestDifferencesFromComposeAreDocumented(t *testing.T) {
