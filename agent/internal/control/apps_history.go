@@ -94,7 +94,7 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 	}
 	if next, res := st.Apply(st.Revision()+1, state.Command{Rollback: &cmd}); res.Err == nil { // otherwise the commit reports the error
 		after, _ := next.App(name)
-		addRollbackRisks(&out, before.Spec, after.Spec, req.Body)
+		addRollbackRisks(&out, before, after, req.Body)
 	}
 	if err := refusal("roll back", out.Risks, out.Parted); err != nil {
 		return api.RollbackResponse{}, err
@@ -113,11 +113,15 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 }
 
 // addRollbackRisks adds the risks of taking an app back to a response that has its parted volumes.
-func addRollbackRisks(out *api.RollbackResponse, present, earlier intent.App, req api.RollbackRequest) {
+func addRollbackRisks(out *api.RollbackResponse, present, earlier state.App, req api.RollbackRequest) {
 	var risks []api.Risk
 	for _, p := range out.Parted {
 		risks = append(risks, api.NewRisks(api.RiskVolumeFiles, p.App, p.DescribeHiddenFiles()+"; the files stay on their hosts")...)
 	}
-	out.AddRisks(api.Accepting(append(risks, admit.RollbackRisks(present, earlier)...), req.Accept, req.PartVolumes)...)
+	// A return to the version that has just failed repeats a change whose risks its user has accepted.
+	if earlier.Version != present.Rollout.Failed {
+		risks = append(risks, admit.RollbackRisks(present.Spec, earlier.Spec)...)
+	}
+	out.AddRisks(api.Accepting(risks, req.Accept, req.PartVolumes)...)
 	out.SecretWarnings = api.TextsOf(out.Risks, api.RiskSecretChange)
 }

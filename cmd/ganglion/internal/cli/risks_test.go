@@ -85,3 +85,18 @@ func TestAppThatIsDeclaredAgainWhileItStopsDoesNotStartEmpty(t *testing.T) {
 		}
 	})
 }
+
+func TestReturnToTheVersionThatWasRolledBackAsksNothingAgain(t *testing.T) {
+	shop := func(env string) string {
+		return composeDir(t, "shop", service("db", `environment: {DB_PASSWORD: "${PW}", MODE: "${MODE}"}, volumes: [data:/data]`)+dataVolume, ".env", env)
+	}
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "ready", "", "apply "+shop("PW=sesame\nMODE=a"))
+		expect(t, m, 0, "ready", "", "apply --accept secret-change "+shop("PW=other\nMODE=b"))
+		second := m.History().Running("shop-db")[0].Version
+
+		expect(t, m, 1, "say --accept secret-change", "", "rollback shop/")
+		expect(t, m, 0, "", "", "rollback shop/ --accept secret-change")
+		expect(t, m, 0, "", "", "rollback shop-db --to "+second)
+	})
+}
