@@ -226,6 +226,9 @@ func (h *history) declaration(s shape) client.Declaration {
 		if s.project {
 			a.Service, a.Secrets[projectToken] = a.Name, intent.Secret{}
 		}
+		if s.project && !s.backup { // another service may have a backup
+			a.NoBackup = slices.Sorted(slices.Values(a.OwnVolumes()))
+		}
 	}
 
 	if s.staticPort {

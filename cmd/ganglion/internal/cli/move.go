@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,7 +58,7 @@ func moveCommand(c *cli) *cobra.Command {
 		if err := checkName("move", args[1]); err != nil {
 			return err
 		}
-		if s.app == "" {
+		if s.app == "" || strings.HasSuffix(args[0], "/") { // without the slash, a project with one app stands for that app
 			return m.runProject(cmd.Context(), s.project, args[1])
 		}
 		return m.run(cmd.Context(), s.target, args[1])

@@ -300,3 +300,11 @@ func TestOperatorOfAllAppsDeletesTheirProjectFromGo(t *testing.T) {
 		}
 	})
 }
+
+func TestMoveOfAProjectWithOneAppIsTheLeadersOperation(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		expect(t, m, 0, "is ready", declared(t, virtual.App("web", 1), "1"), "apply - --set shop")
+		expect(t, m, 1, "move shop: it has no data outside of host h1", "", "move shop/ h1")
+	})
+}
