@@ -114,7 +114,9 @@ func PredecessorsOfNewApps(s *state.State, obs state.Observations, apps []intent
 			}
 		}
 	}
-	slices.SortFunc(list, func(x, y state.Orphan) int { return cmp.Or(state.CompareKeys(x.Key(), y.Key()), cmp.Compare(x.Host, y.Host)) })
+	slices.SortFunc(list, func(x, y state.Orphan) int {
+		return cmp.Or(state.CompareKeys(x.Key(), y.Key()), cmp.Compare(x.Host, y.Host))
+	})
 	return list
 }
 
