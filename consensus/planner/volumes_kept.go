@@ -55,15 +55,20 @@ func (v *meshView) listKeptData(match func(topology.CopyKey) bool) (list []topol
 }
 
 // restorableLeftoverData returns the leftover data from which a copy could be restored. A negative copy number selects all copies. It
-// skips data on dead hosts. Worker hosts are not trusted, so it skips their data too, unless the app's placement rules name
-// that host.
+// skips data on dead or untrusted hosts.
 func (v *meshView) restorableLeftoverData(spec intent.App, copyNumber int) []topology.KeptData {
 	list := v.listKeptData(func(key topology.CopyKey) bool {
 		return key.App == spec.Name && (copyNumber < 0 || key.N == copyNumber)
 	})
 	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
-		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !placementNamesHost(spec, k.Host)
+		return !v.byName[k.Host].obs.Alive || !v.byName[k.Host].isTrustedWithDataOf(spec)
 	})
+}
+
+// isTrustedWithDataOf reports whether an app may start from data that the host has. A worker counts only if the app's placement
+// rules name it.
+func (h *hostPlan) isTrustedWithDataOf(spec intent.App) bool {
+	return !h.Worker || placementNamesHost(spec, h.Name)
 }
 
 // pickDataToRestore picks the best leftover data directory to restore a copy from. It takes the newest one, but data known to
@@ -108,7 +113,7 @@ func PredecessorsOfNewApps(s *state.State, obs state.Observations, apps []intent
 		}
 		for key, hosts := range view().orphans { // sorted below
 			for _, h := range hosts {
-				if key.App == spec.Name && (!h.Worker || placementNamesHost(spec, h.Name)) {
+				if key.App == spec.Name && h.isTrustedWithDataOf(spec) {
 					list = append(list, state.Orphan{App: key.App, N: key.N, Host: h.Name})
 				}
 			}

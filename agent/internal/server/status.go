@@ -14,7 +14,7 @@ import (
 // status serves a read of the status: a list, or with ?app= one status. The cursor for the next blocking read is a header.
 func status(op control.Op[control.StatusQuery, control.Status]) control.Bound {
 	return control.Bound{Permission: op.Permission, Call: func(ctx context.Context, ctl *control.Control, caller rights.Caller, in control.Input) (any, error) {
-		q := control.StatusQuery{App: in.Query.Get("app"), After: in.Query.Get("after"), Lost: in.Query.Get("lost") == "true"}
+		q := control.StatusQuery{App: in.Query.Get("app"), After: in.Query.Get("after"), Lost: isSet(in, "lost")}
 		st, err := op.Call(ctx, ctl, caller, q)
 		if err != nil {
 			return nil, err
