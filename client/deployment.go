@@ -158,11 +158,11 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 			return nil, fmt.Errorf("apply: %w", err)
 		}
 	}
-	return dep.commit(ctx)
+	return dep.commitAndCopyData(ctx)
 }
 
-// commit commits the whole deployment in one request, and then copies its data.
-func (dep *Deployment) commit(ctx context.Context) (*Change[api.ApplyResponse], error) {
+// commitAndCopyData commits the whole deployment in one request, and then copies its data.
+func (dep *Deployment) commitAndCopyData(ctx context.Context) (*Change[api.ApplyResponse], error) {
 	defer dep.forgetAnswers()
 	if dep.decl.CopyData {
 		dep.forgetAnswers() // a volume may have been created since Prepare

@@ -57,7 +57,7 @@ func (dep *Deployment) startSuccessors(ctx context.Context) error {
 	first.decl.Accept, first.localRisks = dep.decl.Accept, nil
 
 	dep.forgetAnswers()
-	change, err := first.commit(ctx)
+	change, err := first.commitAndCopyData(ctx)
 	if err != nil && slices.Contains([]api.Code{api.CodeRejected, api.CodeInvalid}, api.CodeOf(err)) {
 		return nil // The leader rejects running old and new apps side by side. Let the final commit try the deployment in a single step.
 	} else if err != nil {

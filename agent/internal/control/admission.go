@@ -83,8 +83,8 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	return a, err
 }
 
-// lint returns the findings about the reflexes of the request.
-func (a admittedRequest) lint(st *state.State) ([]reflexes.Finding, error) {
+// lintReflexes returns the findings about the reflexes of the request.
+func (a admittedRequest) lintReflexes(st *state.State) ([]reflexes.Finding, error) {
 	var hosts []string
 	for h := range st.EachHost() {
 		hosts = append(hosts, h.Name)

@@ -68,7 +68,7 @@ func (ctl *Control) commitAdmitted(
 	}
 	changes := append([]intent.Change{}, state.Changes(st, put)...)
 
-	findings, err := admitted.lint(st)
+	findings, err := admitted.lintReflexes(st)
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
@@ -172,7 +172,7 @@ func (ctl *Control) preview(
 	preview.Hidden = admitted.hidden
 	preview.Warnings = append(preview.Warnings, admitted.uncompared...)
 	preview.SetRisks(risksOf(caller, st, obs, req, admitted, preview.Data))
-	findings, err := admitted.lint(st)
+	findings, err := admitted.lintReflexes(st)
 	for _, finding := range findings {
 		preview.Warnings = append(preview.Warnings, admit.WarningText(finding))
 	}

@@ -173,7 +173,7 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 	for _, f := range resp.Warnings {
 		printWarnings(a.cli, admit.WarningText(f))
 	}
-	a.risks.print(slices.DeleteFunc(slices.Clone(resp.Risks), func(r api.Risk) bool {
+	a.risks.printUnasked(slices.DeleteFunc(slices.Clone(resp.Risks), func(r api.Risk) bool {
 		return r.Kind == api.RiskVolumeFiles || r.Kind == api.RiskPruneData || r.Kind == api.RiskPlainLink && a.awaitsChoiceOfLink(resp) // each has a line of its own
 	}))
 

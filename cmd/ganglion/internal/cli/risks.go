@@ -29,7 +29,7 @@ func (p *riskPrompt) confirmer(yes bool) func([]api.Risk) error {
 		return nil
 	}
 	return func(risks []api.Risk) error {
-		p.print(risks)
+		p.printUnasked(risks)
 		p.shown = append(p.shown, risks...)
 		return p.cli.confirm(false, p.operation, "Go on anyway?")
 	}
@@ -37,7 +37,7 @@ func (p *riskPrompt) confirmer(yes bool) func([]api.Risk) error {
 
 // offerKeptData asks whether new apps start from the data of deleted ones.
 func (p *riskPrompt) offerKeptData(risks []api.Risk) bool {
-	p.print(risks)
+	p.printUnasked(risks)
 	p.shown = append(p.shown, risks...)
 	return p.cli.confirm(false, p.operation, "Start from that kept data?") == nil
 }
@@ -63,8 +63,8 @@ func (p *riskPrompt) send(yes bool, request func(accept []api.RiskKind) error) e
 	return request(append(accept, api.KindsOf(risks)...))
 }
 
-// print prints the risks that the user was not asked about.
-func (p *riskPrompt) print(risks []api.Risk) {
+// printUnasked prints the risks that the user was not asked about.
+func (p *riskPrompt) printUnasked(risks []api.Risk) {
 	for _, r := range risks {
 		if !slices.ContainsFunc(p.shown, func(shown api.Risk) bool { return shown.Text == r.Text }) {
 			printWarnings(p.cli, textfile.Escaped(r.Text))

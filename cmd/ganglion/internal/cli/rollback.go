@@ -141,7 +141,7 @@ func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error
 
 func (c *rollbackCmd) printRollback(ctx context.Context, app string, resp api.RollbackResponse) {
 	version := resp.Versions[app]
-	c.risks.print(slices.DeleteFunc(resp.AllRisks(), func(r api.Risk) bool { return r.Kind == api.RiskVolumeFiles })) // the client reports those
+	c.risks.printUnasked(slices.DeleteFunc(resp.AllRisks(), func(r api.Risk) bool { return r.Kind == api.RiskVolumeFiles })) // the client reports those
 	switch {
 	case resp.GivenUp != "":
 		fmt.Fprintf(c.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n",

@@ -118,7 +118,7 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 	if err != nil {
 		return "", err
 	}
-	risks.print(slices.DeleteFunc(change.Response.Risks, func(risk api.Risk) bool { return !api.RuleOf(risk.Kind).Refuses }))
+	risks.printUnasked(slices.DeleteFunc(change.Response.Risks, func(risk api.Risk) bool { return !api.RuleOf(risk.Kind).Refuses }))
 	for _, ch := range change.Response.Changes {
 		if i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return a.Name == ch.Name }); ch.Kind != intent.ChangeApp || i < 0 {
 			continue

@@ -210,7 +210,7 @@ func (s *secretCmd) printResult(name string, resp api.SetSecretResponse) {
 	default:
 		fmt.Fprintf(s.cli.out, "%s v%d is stored\n", name, resp.Version)
 	}
-	s.risks.print(resp.AllRisks())
+	s.risks.printUnasked(resp.AllRisks())
 	if len(resp.Changes) > 0 {
 		printChanges(s.cli, resp.Changes)
 	}
