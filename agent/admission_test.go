@@ -46,7 +46,7 @@ func TestPlanAndApplyAgree(t *testing.T) {
 	}
 	scoped, confined := operatorToken("scoped", topology.CanWrite, "scoped-app", "scoped-root"),
 		operatorToken("confined", topology.CanWrite, "confined-app", "confined-root")
-	confined.Confined = true
+	scoped.Unconfined = true
 	ofSet := operatorToken("pipeline", topology.CanWrite)
 	ofSet.Set = "pipeline"
 	callers := map[string]*wire.Client{"admin": h.Client}

@@ -43,7 +43,7 @@ func TestLimitedTokenCannotWeakenABackup(t *testing.T) {
 	apply(h.Client, shop("", nil))
 	apply(h.Client, shop("data", week))
 
-	token := operatorToken("ci", topology.CanWrite)
+	token := unconfinedToken("ci")
 	token.Set = "shop"
 	ci := h.login(t, token).at(t, h)
 	for text, req := range map[string]api.ApplyRequest{

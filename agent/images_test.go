@@ -14,7 +14,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -155,7 +154,7 @@ func imageChecks(t *testing.T, leader, h *host) {
 func imagesOfOneApp(t *testing.T, h *host) {
 	web, db := h.storeImage(t, "web", layerWith(t, "bin/shop")), h.storeImage(t, "db", layerWith(t, "bin/db"))
 	h.apply(t, db)
-	ann := h.login(t, operatorToken("ann", topology.CanWrite, "web")).at(t, h)
+	ann := h.login(t, unconfinedToken("ann", "web")).at(t, h)
 	if err := checkImage(t, ann, web); err != nil {
 		t.Error(err)
 	}

@@ -92,8 +92,8 @@ func TestLiveProgramHasTheRightsOfItsOperator(t *testing.T) {
 			t.Errorf("%s: got %v, want a denial", what, err)
 		}
 	}
-	ann, bob := h.login(t, operatorToken("ann", topology.CanWrite, "with-db", "worker")), h.login(t, operatorToken("bob", topology.CanWrite, "worker"))
-	_, err := applyLive(t, h.login(t, operatorToken("eve", topology.CanWrite, "web")).at(t, h))
+	ann, bob := h.login(t, unconfinedToken("ann", "with-db", "worker")), h.login(t, unconfinedToken("bob", "worker"))
+	_, err := applyLive(t, h.login(t, unconfinedToken("eve", "web")).at(t, h))
 	denied("declare another's app", err)
 
 	h.apply(t, sleeper("panic", 0)) // not in ann's view

@@ -80,11 +80,12 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 		t.Fatal(err)
 	}
 	holder := func(name string, can topology.Can, apps ...string) column {
-		o := h1.login(t, operatorToken("ann", can, apps...))
+		req := operatorToken("ann", can, apps...)
+		req.Unconfined = req.Rights().Confined
+		o := h1.login(t, req)
 		return column{name: name, id: o.id, token: o.token.ID}
 	}
 	pipeline := operatorToken("ci", topology.CanWrite, "none")
-	pipeline.Confined = true
 	confined := h1.login(t, pipeline)
 	columns := []column{
 		{name: "no certificate"},

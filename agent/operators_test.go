@@ -28,6 +28,13 @@ func operatorToken(name string, can topology.Can, apps ...string) api.TokenReque
 	return api.TokenRequest{Role: trust.RoleOperator, Name: name, Can: can, Apps: apps}
 }
 
+// unconfinedToken returns the request for a token that can write some apps, and give them rights on a host.
+func unconfinedToken(name string, apps ...string) api.TokenRequest {
+	req := operatorToken(name, topology.CanWrite, apps...)
+	req.Unconfined = true
+	return req
+}
+
 func (h *host) token(t *testing.T, req api.TokenRequest) trust.Token {
 	t.Helper()
 	var made api.Token
@@ -225,7 +232,7 @@ func checkChangesAreNamed(t *testing.T, h *host, ann *wire.Client, app intent.Ap
 	for path, want := range map[string]string{
 		"/v1/why/web":                          `"by":"operator/ann"`,
 		"/v1/events?filter=intent.web.applied": `"by":"operator/ann"`,
-		"/v1/events?filter=mesh.tokens.*":      `for operator ann (write hid, web), 1 of 1 uses`,
+		"/v1/events?filter=mesh.tokens.*":      `for operator ann (write hid, web (confined)), 1 of 1 uses`,
 		"/v1/events?filter=host.h2.joined":     `"by":"token/`,
 		"/v1/events?filter=host.h2.undrained":  `"by":"` + local,
 		"/v1/events?filter=freeze.*.frozen":    `"user":"` + local,

@@ -7,9 +7,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// CreateToken creates a join token for hosts, or an access token for an operator.
+// CreateToken creates a join token for hosts, or an access token for an operator. A token that can write some apps
+// is confined, unless the request says Unconfined.
 func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Token, error) {
-	return postOnce[api.Token](ctx, c, "/v1/tokens", req)
+	// A leader of release 0.6 confines a token only on request, and does not answer with its rights.
+	rights := req.Rights()
+	req.Confined = rights.Confined
+	t, err := postOnce[api.Token](ctx, c, "/v1/tokens", req)
+	if err == nil && t.Rights == nil && rights.Can != "" {
+		t.Rights = &rights
+	}
+	return t, err
 }
 
 // Tokens lists the tokens, without their secrets.

@@ -19,7 +19,7 @@ func TestImagesDeployedWithAConfinedTokenGetNoHostPrivileges(t *testing.T) {
 	r := rig.New(t, 1)
 	r.Start()
 	h := r.Hosts[0]
-	token := strings.TrimSpace(h.Must("token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined", "--name", "ci"))
+	token := strings.TrimSpace(h.Must("token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--name", "ci"))
 	pipeline := func(script, want string, succeeds bool) {
 		t.Helper()
 		const enter = `cd "$0"; export HOME=$0 XDG_CONFIG_HOME= GANGLION_ADDR=https://$1:7947 GANGLION_BUILDER=none; `

@@ -134,7 +134,7 @@ type Place struct {
 	Avoid   []string `json:"avoid,omitempty"`               // apps that never share a host with this app; the rule applies in both directions
 	With    []string `json:"with,omitempty"`                // apps that must run on the same host as this app, as a group
 	Holders []string `json:"holders,omitempty"`             // the only hosts that may keep mirrors of the app's volumes
-	Workers bool     `json:"workers,omitempty"`             // lets copies run on worker hosts, even in a mesh with workers=opt-in
+	Workers bool     `json:"workers,omitempty"`             // lets copies run on workers, also with secrets or volumes, and in a mesh with workers=opt-in
 }
 
 // CheckType is the kind of a check.

@@ -129,7 +129,7 @@ func (r ApplyResponse) AllRisks() []Risk {
 	if len(r.Risks) > 0 {
 		return r.Risks
 	}
-	var risks []Risk
+	risks := NewRisks(RiskHostSetting, "", r.WorkerWarnings...)
 	for _, rule := range slices.Backward(riskRules) { // a list that several kinds share counts as that of the warning
 		if rule.list != nil {
 			for _, text := range *rule.list(&r) {

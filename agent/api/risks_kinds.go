@@ -11,7 +11,6 @@ const (
 	RiskSecretChange    RiskKind = "secret-change"
 	RiskGeneratedSecret RiskKind = "generated-secret"
 	RiskUnsetVariable   RiskKind = "unset-variable"
-	RiskWorkerSecrets   RiskKind = "worker-secrets"
 	RiskBackupEnds      RiskKind = "backup-ends"
 	RiskShorterKeep     RiskKind = "shorter-keep"
 
@@ -31,9 +30,7 @@ type RiskRule struct {
 	// Refuses is set if a request with this risk must accept it. The other kinds lose nothing, and are warnings.
 	Refuses bool
 	// Yes is set if --yes of apply and rollback accepts the kind too, as does part_volumes of their requests.
-	Yes bool
-	// Lasting is set if the risk stays after the change. The mesh then stores the acceptance with the app.
-	Lasting bool
+	Yes     bool
 	Summary string // for the manual
 
 	list sentenceList // the list of ApplyResponse that repeats the text; nil for none
@@ -56,10 +53,6 @@ var riskRules = []RiskRule{
 	{Kind: RiskSecretChange, Refuses: true, Summary: "An apply or a rollback would change or empty a secret of an app with data."},
 	{Kind: RiskGeneratedSecret, Refuses: true, Summary: "`secret set` would replace a generated value that an app uses."},
 	{Kind: RiskUnsetVariable, Refuses: true, Summary: "A deployed Compose service would lose the value of a variable that is not set now."},
-	{
-		Kind: RiskWorkerSecrets, Refuses: true, Lasting: true, list: func(r *ApplyResponse) *[]string { return &r.WorkerWarnings },
-		Summary: "An app with secrets may be placed on a worker, and its `place` block does not say so.",
-	},
 	{Kind: RiskBackupEnds, Refuses: true, list: backupWarningsOf, Summary: "An app would lose its backup or its mirror, or a target its `mesh` block."},
 	{Kind: RiskShorterKeep, Refuses: true, list: backupWarningsOf, Summary: "A shorter `keep` would remove backups for good."},
 

@@ -19,8 +19,6 @@ func TestManualListsEachKindOfRisk(t *testing.T) {
 		switch {
 		case rule.Yes:
 			effect = "refusal; `--yes` accepts it"
-		case rule.Lasting:
-			effect = "refusal; lasting"
 		case rule.Refuses:
 			effect = "refusal"
 		}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -22,8 +23,20 @@ type TokenRequest struct {
 	Can  topology.Can `json:"can,omitempty"`
 	Apps []string     `json:"apps,omitempty"` // apps that the token is limited to; without Apps and Set, it covers the whole mesh
 	Set  string       `json:"set,omitempty"`
-	// Confined allows only declarations that give an app no privileges on a host.
+	// Confined allows only declarations that give an app no privileges on a host. That is the default for a token that
+	// can write and has Apps or Set.
 	Confined bool `json:"confined,omitempty"`
+	// Unconfined turns that default off. The token can then run programs as root on any host.
+	Unconfined bool `json:"unconfined,omitempty"`
+}
+
+// Rights returns the rights that the request grants, with the default filled in.
+func (r TokenRequest) Rights() topology.Rights {
+	rights := topology.Rights{Can: r.Can, Apps: slices.Compact(slices.Sorted(slices.Values(r.Apps))), Set: r.Set, Confined: r.Confined}
+	if rights.Unconfined() && !r.Unconfined {
+		rights.Confined = true
+	}
+	return rights
 }
 
 // Token is a new token.
@@ -32,6 +45,8 @@ type Token struct {
 	Role    string     `json:"role"`
 	Expires *time.Time `json:"expires"`      // when the token expires; null if never
 	ID      string     `json:"id,omitempty"` // the token's id
+
+	Rights *topology.Rights `json:"rights,omitempty"` // the rights of an operator's token
 }
 
 // The values of TokenInfo.State.

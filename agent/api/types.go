@@ -61,6 +61,10 @@ type Mesh struct {
 	// who is limited to some apps.
 	ExpiringTokens []ExpiringToken `json:"expiring_tokens,omitempty"`
 
+	// UnconfinedTokens are the valid tokens for some apps that are not confined, although their makers have not asked for that.
+	// They are omitted for an operator who is limited to some apps.
+	UnconfinedTokens []UnconfinedToken `json:"unconfined_tokens,omitempty"`
+
 	// Addresses are the floating IP addresses of the mesh. An operator who is limited to some apps gets only the address of
 	// the ingress.
 	Addresses []MeshAddress `json:"addresses,omitempty"`
@@ -72,6 +76,12 @@ type Mesh struct {
 type ExpiringToken struct {
 	Operator string    `json:"operator"`
 	Expires  time.Time `json:"expires"`
+}
+
+// UnconfinedToken is a token that was made before tokens for some apps were confined by default.
+type UnconfinedToken struct {
+	ID       string `json:"id"`
+	Operator string `json:"operator"`
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
@@ -267,7 +277,7 @@ type ApplyResponse struct {
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
 	EarlierData    []string `json:"earlier_data,omitempty"`
 	LinkWarnings   []string `json:"link_warnings,omitempty"`
-	WorkerWarnings []string `json:"worker_warnings,omitempty"`
+	WorkerWarnings []string `json:"worker_warnings,omitempty"` // only a leader of release 0.6 sends it
 	UpdateWarnings []string `json:"update_warnings,omitempty"`
 	Unguarded      []string `json:"unguarded,omitempty"`
 

@@ -222,10 +222,14 @@ func (a *appPlan) allowsMirrorOn(h *hostPlan) bool {
 }
 
 // trustsHostWithMirror reports whether it is safe to store a mirror of the app's data on a host. Only worker hosts are
-// restricted: the app must name them explicitly. Even then, a worker is refused if backups are made from the mirror. It
-// would need the backup credentials, which give access to the backups of all apps.
+// restricted: the app must name them explicitly, and the other members of its group must allow that. Even then,
+// a worker is refused if backups are made from the mirror. It would need the backup credentials, which give access to the
+// backups of all apps.
 func (a *appPlan) trustsHostWithMirror(h *hostPlan) bool {
-	return !h.Worker || !slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror) &&
+	refuses := func(a *appPlan) bool {
+		return a.takesBackupsFromMirror() || a.KeepsData() && a.WithheldFromWorkers(a.view.state) && !placementNamesHost(a.Spec, h.Name)
+	}
+	return !h.Worker || !slices.ContainsFunc(a.groupMembers(), refuses) &&
 		slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return placementNamesHost(a.Spec, h.Name) })
 }
 

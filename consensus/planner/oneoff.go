@@ -36,9 +36,9 @@ func PlaceOneOff(s *state.State, obs state.Observations, app state.App, n *int) 
 	}
 
 	for _, o := range known {
-		switch h := obs.Hosts[o.Host]; {
-		case state.BlockedByWorkerPolicy(s, o.App, o.Host):
-			why = fmt.Sprintf("host %s is refused by %s", o.Host, optInRule)
+		switch h, rule := obs.Hosts[o.Host], state.RuleAgainstWorker(s, o.App, o.Host); {
+		case rule != "":
+			why = fmt.Sprintf("host %s is refused by %s", o.Host, rule)
 		case !h.Alive:
 			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
 		case h.BelowFloor():

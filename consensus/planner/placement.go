@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -151,8 +152,11 @@ func (p *placementPlanner) chooseHost(n *placementRequest) (*hostPlan, string) {
 }
 
 // fitsInPlace reports whether a copy can run a version on its current host. The version that it already runs always has
-// enough capacity, even if the host has shrunk since.
+// enough capacity, even if the host has shrunk since. A worker that the app refuses gets no other version with secrets or volumes.
 func (c *copyPlan) fitsInPlace(version string) bool {
+	if c.host.Worker && version != c.Version && state.NeedsTrustedHost(c.app.Versions[version]) && c.app.fit(c.host).refused != "" {
+		return false
+	}
 	c.host.release(c.app, c.Placement)
 	n := c.app.placementRequestFor(c.Key(), version, c.Ports)
 	ok := version == c.Version && c.host.canAssignPorts(n) || c.host.hasCapacityFor(n)

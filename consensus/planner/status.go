@@ -62,6 +62,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 		view.listAppsNotRolledBack(a, st)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), state.MissingDependencyWarnings(s, a.Spec)
+		a.addWorkersToStatus(st)
 		st.Needs, st.Routes = slices.Clone(a.Spec.After), state.RouteStatuses(s, a.Spec)
 		for _, ref := range a.Spec.References() {
 			if ref.App != st.App && !slices.Contains(st.Needs, ref.App) {

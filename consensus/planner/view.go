@@ -33,6 +33,7 @@ type meshView struct {
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
 	goneOrphans []state.Orphan                   // removed copies whose processes have exited, according to their hosts
 
+	hasWorkers bool
 	hasCordons bool // some host is cordoned, and the mesh acts on cordons
 	// showDataDetails adds the size and the age of data to messages. It is set only for a status, because the leader emits an
 	// event whenever one of its own messages changes.
@@ -127,9 +128,6 @@ type appPlan struct {
 	memberTargets map[int]*hostPlan // destination hosts of data transfers, by copy number; nil if the app has no quorum
 }
 
-// optInRule names the rule that keeps an app off workers, in words that follow "refused by".
-const optInRule = "workers=opt-in (the app lacks place.workers = true)"
-
 // hostFit is the result of an app's placement expressions for a host's labels.
 type hostFit struct {
 	refused string // the first placement requirement that the host fails; empty if it meets all
@@ -212,6 +210,7 @@ func newMeshView(s *state.State, obs state.Observations) *meshView {
 		}
 		v.hosts = append(v.hosts, h)
 		v.byName[e.Name] = h
+		v.hasWorkers = v.hasWorkers || e.Worker
 	}
 
 	v.assignLabelSetIDs()
@@ -254,8 +253,10 @@ func (v *meshView) newAppPlan(e *state.AppEntry) *appPlan {
 	if rule := spec.HostRule(e.Spec.Place); rule != "" {
 		a.unnamedHostFit = &hostFit{refused: rule}
 	}
-	if e.BarredFromWorkers(v.state) {
-		a.workerFit = &hostFit{refused: optInRule}
+	if v.hasWorkers {
+		if rule := e.RuleAgainstWorkers(v.state); rule != "" {
+			a.workerFit = &hostFit{refused: rule}
+		}
 	}
 	if e.Spec.Singleton {
 		a.lease = v.lease(e.Spec.Name)

@@ -224,13 +224,13 @@ func WhyCopyCannotMoveTo(s *state.State, obs state.Observations, key topology.Co
 	}
 
 	var why string
-	switch c := a.copyByNumber(key.N); {
+	switch c, rule := a.copyByNumber(key.N), state.RuleAgainstWorker(s, key.App, host); {
 	case a.group != nil && to != a.group.currentHost:
 		why = a.group.whyDoesNotFitOn(to, false)
 	case a.group == nil && c != nil && to != c.host:
 		why = to.refusal(a.placementRequestForMove(c))
-	case c == nil && state.BlockedByWorkerPolicy(s, key.App, host): // the copy is not placed, so only its data would move
-		why = "refused by " + optInRule
+	case c == nil && rule != "": // the copy is not placed, so only its data would move
+		why = "refused by " + rule
 	}
 	if why == "" {
 		return ""

@@ -94,7 +94,6 @@ func (ed *appEditor) storeApps(c PutIntents) *topology.Rejected {
 	for _, spec := range c.Intents.Apps {
 		named[spec.Name] = true
 		ed.putApp(spec, c)
-		ed.acceptRisks(spec.Name, c.Accepted[spec.Name])
 	}
 
 	if c.Prune {
@@ -116,18 +115,6 @@ func (ed *appEditor) storeApps(c PutIntents) *topology.Rejected {
 	}
 	ed.stopUntilDataCopied(c.AwaitData)
 	return nil
-}
-
-// acceptRisks adds kinds to the accepted risks of an app that exists.
-func (ed *appEditor) acceptRisks(name string, kinds []topology.RiskKind) {
-	if len(kinds) == 0 {
-		return
-	}
-	app, _ := ed.state.App(name)
-	if all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(app.Accepted, kinds)))); len(all) > len(app.Accepted) {
-		app.Accepted = all
-		ed.tx.setApp(app)
-	}
 }
 
 // recordPrunedServices notes which Compose services an apply has just deleted. It adds their names to the latest history
@@ -221,6 +208,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 		return
 	}
 	next.Spec, next.Version, next.Modified = spec, version, ed.tx.index
+	next.KeepsWorkers = e.keepsWorkersAs(spec, ed.state)
 	next.Versions = maps.Clone(e.Versions)
 	next.Versions[version] = spec
 	next.Signed = ed.state.keyring.updatedSignersByVersion(next, version)

@@ -38,7 +38,7 @@ func (ed *settingsEditor) raiseMeshLevel(c RaiseFeatureLevel) *topology.Rejected
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
 			if reachesWriterLevel {
-				ed.tx.setApp(a.withoutStoredRollback())
+				ed.tx.setApp(a.withoutStoredRollback().withKeptWorkers(ed.state))
 			}
 			ed.tx.updatePlacedCount(a.Spec.Name)
 		}

@@ -63,12 +63,12 @@ func CheckCanRestrictWorkers(s *State) *topology.Rejected {
 // setting forbids it.
 func appsOnForbiddenWorkers(s *State) (apps []string) {
 	for p := range radix.Values(s.copies) {
-		if BlockedByWorkerPolicy(s, p.App, p.Host) {
+		if RuleAgainstWorker(s, p.App, p.Host) == optInRule {
 			apps = append(apps, p.App)
 		}
 	}
 	for x := range radix.Values(s.transfers) {
-		if BlockedByWorkerPolicy(s, x.App, x.To) {
+		if RuleAgainstWorker(s, x.App, x.To) == optInRule {
 			apps = append(apps, x.App)
 		}
 	}

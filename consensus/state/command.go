@@ -139,8 +139,9 @@ type PutIntents struct {
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
-	// Accepted adds to App.Accepted of the apps that it names.
-	Accepted map[string][]topology.RiskKind `json:"accepted,omitempty"`
+	// Exposes is set below WriterLevel if workers could get the secrets or volumes of one more app. The leader then
+	// raises the level first, so the log never has it.
+	Exposes bool `json:"exposes,omitempty"`
 
 	Live *LiveStep `json:"live,omitempty"` // set if a live program made this change, not a user
 }
@@ -176,6 +177,8 @@ type EnrolHost struct {
 	Token string `json:"token,omitempty"`
 	// Worker enrols the host as a worker. It must match the kind of the join token.
 	Worker bool `json:"worker,omitempty"`
+	// Exposes is like PutIntents.Exposes, for the first worker of a mesh.
+	Exposes bool `json:"exposes,omitempty"`
 }
 
 // RemoveHost removes a host from the mesh and revokes its identity. Its copies lose their placements.

@@ -48,7 +48,10 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
 		"state.Command.StageRestore", "state.Restore.Part", "state.stateSnapshot.StagedRestore",
 	}},
-	{Level: WriterLevel, Name: "the stored acceptance of a risk", Fields: []string{"state.PutIntents.Accepted", "state.App.Accepted"}},
+	{Level: WriterLevel, Name: "keeping secrets and volumes off workers without a rule in the place block", Fields: []string{
+		"state.App.KeepsWorkers", "state.PutIntents.Exposes", "state.EnrolHost.Exposes",
+	}},
+	{Level: WriterLevel, Name: "a token with --unconfined", Fields: []string{"state.TokenTerms.Unconfined"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }
 

@@ -58,8 +58,8 @@ type App struct {
 	LastHosts map[int]string `json:"last_hosts,omitempty"`
 	// MountHomeKnown is set once a user has declared or dismissed the app in a mesh in which a writable mount gives a home.
 	MountHomeKnown bool `json:"mount_home_known,omitempty"`
-	// Accepted lists the lasting risks that a user has accepted for the app, sorted. They refuse no later apply.
-	Accepted []topology.RiskKind `json:"accepted,omitempty"`
+	// KeepsWorkers is set if workers could get the app's secrets or volumes below WriterLevel, and so still may.
+	KeepsWorkers bool `json:"keeps_workers,omitempty"`
 	// Proofs holds the results of proofs, sorted by copy number. They stay when a copy moves to another
 	// host.
 	Proofs []Proof `json:"proofs,omitempty"`

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,10 +13,10 @@ import (
 )
 
 // CheckDependencies validates new declarations against the rest of the mesh. Every app and port that they refer to, or list
-// in "after", must exist once they are applied. Service names must be unique too. The check runs before the command enters
-// the Raft log, and the state machine does not repeat it.
+// in "after", must exist once they are applied. Service names must be unique too, and no volume may arise on a worker
+// that its app does not allow. The check runs before the command enters the Raft log, and the state machine does not repeat it.
 func CheckDependencies(s *State, put PutIntents) *topology.Rejected {
-	if r := checkServiceNamesUnique(s, put); r != nil {
+	if r := cmp.Or(checkServiceNamesUnique(s, put), checkFirstVolumes(s, put.Intents.Apps)); r != nil {
 		return r
 	}
 	if len(s.groups) == 0 && !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {

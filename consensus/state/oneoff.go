@@ -172,9 +172,9 @@ func (s *State) addOneOffs(out *HostAssignments) {
 	}
 }
 
-// oneOffSecrets returns the secret values that a host needs for its ad hoc commands and proofs.
-func (s *State) oneOffSecrets(host string) (list []SecretRef) {
-	for _, p := range s.oneOffsOn(host) {
+// oneOffSecrets returns the secret values that ad hoc commands and proofs need.
+func (s *State) oneOffSecrets(oneOffs []Placement) (list []SecretRef) {
+	for _, p := range oneOffs {
 		app, _ := s.App(p.App)
 		for name, use := range app.Versions[p.Version].Secrets {
 			name = StoredSecret(name, use)

@@ -19,6 +19,9 @@ func (s *State) FillInComputedFields(c Command) Command {
 		c.PutIntents = new(withVersions(s, *c.PutIntents))
 	case c.Rollback != nil:
 		c.Rollback = new(withRollbackVersionName(s, *c.Rollback))
+	case c.EnrolHost != nil && c.EnrolHost.Worker:
+		c.EnrolHost = new(*c.EnrolHost)
+		c.EnrolHost.Exposes = s.exposesAppsToFirstWorker()
 	case c.Batch != nil:
 		c.Batch = new(c.Batch.withComputedFields(s))
 	}
@@ -27,6 +30,7 @@ func (s *State) FillInComputedFields(c Command) Command {
 
 func withVersions(s *State, put PutIntents) PutIntents {
 	put.Intents = s.withStoredRollback(put.Intents)
+	put.Exposes = s.exposesMoreApps(put.Intents.Apps)
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, app := range put.Intents.Apps {
 		put.Versions[app.Name] = s.VersionOf(app)

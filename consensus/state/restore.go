@@ -77,6 +77,7 @@ func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Res
 	for i := range r.Apps {
 		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
 		r.Apps[i].Loaded = topology.LoadResult{}
+		r.Apps[i].KeepsWorkers = r.Apps[i].KeepsWorkers && present.level >= WriterLevel // a lower level implies it
 	}
 	return r
 }
@@ -303,7 +304,14 @@ func (ed *restorer) declareSavedApp(saved App) *topology.Rejected {
 	if r := checkPutIntents(c); r != nil {
 		return r
 	}
-	return ed.apps.storeApps(c)
+	if r := ed.apps.storeApps(c); r != nil {
+		return r
+	}
+	if app, _ := ed.state.App(saved.Spec.Name); saved.KeepsWorkers {
+		app.KeepsWorkers = true
+		ed.tx.setApp(app)
+	}
+	return nil
 }
 
 // restorePlacements puts the copies of recreated apps back on their former hosts. Copies that cannot go there are left for

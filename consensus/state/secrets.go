@@ -268,12 +268,14 @@ func AssignedSecrets(s *State, host string) []SecretRef {
 	if (hostAssignmentBuilder{s, host}).runsIngress() {
 		userSupplied, autoIssued = s.certificates.servedSecrets()
 	}
-	return appendAssignedSecrets(s, host, append(userSupplied, autoIssued...))
+	// A one-off follows the declared version, which may have gained secrets since the one-off began on a worker.
+	oneOffs := slices.DeleteFunc(s.oneOffsOn(host), func(p Placement) bool { return RuleAgainstWorker(s, p.App, host) != "" })
+	return appendAssignedSecrets(s, host, oneOffs, append(userSupplied, autoIssued...))
 }
 
 // appendAssignedSecrets adds to list the secret values that a host's copies, one-offs and backups use, and sorts the
 // result.
-func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
+func appendAssignedSecrets(s *State, host string, oneOffs []Placement, list []SecretRef) []SecretRef {
 	if s.secrets.Len() == 0 {
 		return nil
 	}
@@ -286,7 +288,7 @@ func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef 
 			}
 		}
 	}
-	list = append(list, s.oneOffSecrets(host)...)
+	list = append(list, s.oneOffSecrets(oneOffs)...)
 	for _, o := range (hostAssignmentBuilder{s, host}).backupTargetsInUse() {
 		list = append(list, o.Secrets...)
 	}
@@ -302,7 +304,7 @@ func trackSecretsSentToHost(s *State, h Host, servedCertSecrets func() (userSupp
 		users, own = servedCertSecrets()
 	}
 	h.HadPairs = h.HadPairs || len(own) > 0
-	seen := appendAssignedSecrets(s, h.Name, slices.Clone(users))
+	seen := appendAssignedSecrets(s, h.Name, s.oneOffsOn(h.Name), slices.Clone(users))
 	for _, r := range h.Secrets {
 		if s.secrets.hasValue(r) {
 			seen = append(seen, r)

@@ -41,7 +41,7 @@ func (a App) withoutStoredRollback() App {
 func (s *State) appsToRestore() []App {
 	apps := s.Apps()
 	for i := 0; s.level < WriterLevel && i < len(apps); i++ {
-		apps[i] = apps[i].withoutStoredRollback()
+		apps[i] = apps[i].withoutStoredRollback().withKeptWorkers(s)
 	}
 	return apps
 }

@@ -36,6 +36,8 @@ type TokenTerms struct {
 	// revoked.
 	Operator string          `json:"operator,omitempty"`
 	Rights   topology.Rights `json:"rights,omitzero"`
+	// Unconfined is set if the token's maker has asked for rights on some apps that are not confined.
+	Unconfined bool `json:"unconfined,omitempty"`
 
 	// Apply sets the following fields.
 
@@ -136,6 +138,8 @@ func (t TokenTerms) Check() error {
 		return fmt.Errorf("%d uses: want 1 to %d", t.Uses, MaxTokenUses)
 	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped() || t.Rights.Confined):
 		return fmt.Errorf("only the token of an operator has rights")
+	case t.Unconfined && !t.Rights.Unconfined():
+		return fmt.Errorf("an unconfined token can write, names its apps or its set, and is not also confined")
 	case t.Operator != "" && (t.Host != "" || t.Worker):
 		return fmt.Errorf("the token of an operator admits no host")
 	}

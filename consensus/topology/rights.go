@@ -36,6 +36,9 @@ func (r Rights) Allows(need Can) bool {
 // Scoped reports whether the rights cover only some apps.
 func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
+// Unconfined reports whether the rights cover only some apps, but can give those apps rights on a host.
+func (r Rights) Unconfined() bool { return r.Can == CanWrite && r.Scoped() && !r.Confined }
+
 // Covers reports whether the permissions apply to an app. It looks only at the list of app names. For a token that is
 // limited to a project, call Rights.In first to fill that list.
 func (r Rights) Covers(app string) bool {
@@ -75,7 +78,7 @@ type Boundary string
 
 // Values of Boundary.
 const (
-	BoundaryAny   Boundary = "any"    // no restriction; the default
+	BoundaryAny   Boundary = "any"    // no further restriction; the default
 	BoundaryOptIn Boundary = "opt-in" // a worker gets only apps that allow it
 	BoundaryOwn   Boundary = "own"    // an operator limited to some apps cannot make them depend on other apps
 )

@@ -111,6 +111,8 @@ type AppStatus struct {
 	Data []CopyData `json:"data,omitempty"` // the state of each copy's data, if the app has volumes
 	// NewMountHome is a mounted path of the host that gives a copy a home, in an app that was declared before mounts did that.
 	NewMountHome string `json:"new_mount_home,omitempty"`
+	// ExposedTo is a worker that may get the app's secrets or volumes, in an app that was declared before it had to allow that.
+	ExposedTo string `json:"exposed_to,omitempty"`
 	// WithoutBackup lists the app's volumes and written directories of hosts that the backups of its project leave out.
 	WithoutBackup []string `json:"without_backup,omitempty"`
 	// Undeclared lists large data outside of volumes, which nothing protects.

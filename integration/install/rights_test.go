@@ -23,6 +23,7 @@ services:
     ports: ["8080:80"]
     secrets: [key]
     deploy: {mode: global}
+    x-ganglion: {place: {workers: true}}
 `
 	pipelineProgram = `app "shop-cron" {
   per_host = true
@@ -64,8 +65,8 @@ func TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker(t *testing.T) {
 		return string(out)
 	}
 	deploy("ganglion login " + voter.addr + " --token " +
-		voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
-	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m --accept worker-secrets compose.yaml; ganglion apply --set shop cron.hcl")
+		voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop"))
+	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m compose.yaml; ganglion apply --set shop cron.hcl")
 	serves := func() {
 		t.Helper()
 		for i, h := range both {

@@ -18,7 +18,7 @@ func (h *history) meshPortOf(host string) string { return net.JoinHostPort(h.wor
 func (h *history) logInPipeline() {
 	var token trust.Token
 	must(h.t, h.command("token create --role operator", func(ctx context.Context, c *client.Client) error {
-		created, err := c.CreateToken(ctx, api.TokenRequest{Role: trust.RoleOperator, Can: topology.CanWrite, Apps: []string{string(plain)}})
+		created, err := c.CreateToken(ctx, api.TokenRequest{Role: trust.RoleOperator, Can: topology.CanWrite, Apps: []string{string(plain)}, Unconfined: true})
 		if err == nil {
 			token, err = trust.ParseToken(created.Token)
 		}

@@ -28,9 +28,6 @@ func Risks(st *state.State, obs state.Observations, put state.PutIntents) []api.
 	for _, app := range in.Apps {
 		stored, _ := st.App(app.Name)
 		risks = slices.Concat(risks, secretRisks(st, stored.Spec, app, put.Secrets), ProtectionRisks(stored.Spec, app))
-		if slices.ContainsFunc(changes, func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == app.Name }) {
-			risks = append(risks, WorkerRisks(st, obs, app)...)
-		}
 	}
 
 	var unknown []string
@@ -67,18 +64,6 @@ func keptDataRisks(st *state.State, obs state.Observations, apps []intent.App) (
 		}
 	}
 	return risks
-}
-
-// WorkerRisks returns a risk if a worker may get the secrets of an app, unless the app has accepted that before.
-func WorkerRisks(st *state.State, obs state.Observations, app intent.App) []api.Risk {
-	stored, _ := st.App(app.Name)
-	worker := state.WorkerThatMayGetSecrets(st, obs, app)
-	if worker == "" || slices.Contains(stored.Accepted, api.RiskWorkerSecrets) {
-		return nil
-	}
-	return api.NewRisks(api.RiskWorkerSecrets, app.Name,
-		fmt.Sprintf(`app %s may be placed on worker %s, whose root can then read its secrets; in its place block, allow that with workers = true, `+
-			`or forbid it with require = ["worker != 'true'"]; for all apps: ganglion mesh set workers=opt-in`, app.Name, worker))
 }
 
 // PruneRisks returns a risk for each app that a prune removes with data.

@@ -305,6 +305,12 @@ func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 			why: "A drain does not move them, and they wait for a host that is lost.",
 		})
 	}
+	if st.ExposedTo != "" {
+		out = append(out, finding{
+			kind: ExposedToWorker, app: st.App, names: []string{st.ExposedTo},
+			why: "The app was declared before it had to allow workers. Root of a worker can read what its copies get.",
+		})
+	}
 	if st.OneHost != "" {
 		out = append(out, finding{
 			kind: OneHost, app: st.App, names: []string{st.OneHost},

@@ -95,6 +95,17 @@ func (f troubleFinder) findExpiringTokens() (out []finding) {
 	return out
 }
 
+// findUnconfinedTokens finds the tokens for some apps that were made before such tokens were confined by default.
+func (f troubleFinder) findUnconfinedTokens() (out []finding) {
+	for _, t := range f.input.Mesh.UnconfinedTokens {
+		out = append(out, finding{
+			kind: TokenUnconfined, names: []string{t.Operator}, detail: t.ID,
+			why: "It is limited to some apps, but can run them as root on any host.",
+		})
+	}
+	return out
+}
+
 // findMaintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
 func (f troubleFinder) findMaintenance() []finding {
 	i := slices.IndexFunc(f.input.Hosts, func(h api.Host) bool { return h.Maintenance != nil })

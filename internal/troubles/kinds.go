@@ -19,6 +19,7 @@ const (
 	MaintenanceStopped Kind = "maintenance-stopped"
 	NotifyFails        Kind = "notify-fails"
 	TokenExpires       Kind = "token-expires"
+	TokenUnconfined    Kind = "token-unconfined"
 	LiveHeld           Kind = "live-held"
 	LivePaused         Kind = "live-paused"
 
@@ -62,6 +63,7 @@ const (
 	Restarted       Kind = "restarted"
 	OneHost         Kind = "one-host"
 	MountHome       Kind = "mount-home"
+	ExposedToWorker Kind = "exposed-to-worker"
 	QuorumOnOneHost Kind = "quorum-on-one-host"
 	Connections     Kind = "connections"
 
@@ -244,6 +246,12 @@ var Table = []TroubleDefinition{
 	{
 		Kind: TokenExpires, Level: Warning, Text: "The token of {name} expires {SOON}.",
 		Advice: "Create another token of that name, and give it to its user. The rights of this one:", Command: "token list",
+	},
+	{
+		Kind: TokenUnconfined, Level: Notice, Key: "token-unconfined/{ID}", Text: "Token {ID} of {name} is not confined.",
+		Advice: "Create another token, with --unconfined only if its apps need rights on a host. " +
+			"Once its user has logged in with that one, revoke this one. Its rights:",
+		Command: "token list",
 	},
 
 	{
@@ -431,6 +439,12 @@ var Table = []TroubleDefinition{
 	{
 		Kind: MountHome, Level: Notice, Text: "The copies of {app} stay on their hosts, because they write to {name} there.",
 		Advice: "If all hosts have the same files there, set same_on_all_hosts = true in that mount. Otherwise dismiss this notice:", Command: "dismiss {app}",
+	},
+	{
+		Kind: ExposedToWorker, Level: Notice, Text: "Worker {name} may get the secrets and volumes of {app}.",
+		Advice: `To allow that, set workers = true in the app's place block. Otherwise add require = ["worker != 'true'"] there, ` +
+			"move each copy that has data on a worker, and change the secrets. Its declaration:",
+		Command: "show {app}",
 	},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},

@@ -82,7 +82,8 @@ func (f troubleFinder) findAll() []finding {
 		return all
 	}
 	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findSuspendedAutomation(), f.findPausedOrBlockedPrograms(),
-		f.findLateBackupMaintenance(), f.findUnsavedSecrets(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
+		f.findLateBackupMaintenance(), f.findUnsavedSecrets(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findUnconfinedTokens(),
+		f.findConnectionLimits())
 	for _, st := range f.input.Apps {
 		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findPortsWithoutBackend(st), f.findFailingRequests(st),
 			f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st))...)

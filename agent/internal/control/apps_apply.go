@@ -74,10 +74,9 @@ func (ctl *Control) commitAdmitted(
 	}
 	obs, removed := tx.observe(st), ctl.dataOfRemovedApps(st, changes)
 	risks := risksOf(tx.caller, st, obs, req, admitted, removed)
-	if admitted.redeclares { // the apps have their lasting risks already, and their secrets change only if the request names them
-		risks = slices.DeleteFunc(risks, func(r api.Risk) bool { return api.RuleOf(r.Kind).Lasting || r.Kind == api.RiskSecretRollout })
+	if admitted.redeclares { // the secrets of the apps change only if the request names them
+		risks = slices.DeleteFunc(risks, func(r api.Risk) bool { return r.Kind == api.RiskSecretRollout })
 	}
-	put.Accepted = lastingAcceptances(st, risks, req.Accept)
 
 	resp := api.ApplyResponse{Revision: st.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: findings}
 	resp.AddRisks(risks...)

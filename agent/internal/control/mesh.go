@@ -50,6 +50,7 @@ func (ctl *Control) describeMesh(caller rights.Caller, current *state.State) api
 	} else {
 		m.BackupChores, m.Notifies = ctl.cfg.Backups.MaintenanceStatus(), notifyStatuses(current)
 		m.ExpiringTokens, m.UnsavedSecrets = expiringTokens(current.Tokens(), time.Now()), state.SecretsMissingFromBackups(current)
+		m.UnconfinedTokens = unconfinedTokens(current.Tokens(), time.Now())
 	}
 	return m
 }

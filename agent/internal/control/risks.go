@@ -42,17 +42,3 @@ func refusal(operation string, risks []api.Risk, parted []topology.PartedVolume)
 	}
 	return err
 }
-
-// lastingAcceptances returns, by app, the lasting kinds among the risks that a request accepts. A mesh that cannot store them
-// yet asks again at the next change.
-func lastingAcceptances(st *state.State, risks []api.Risk, accept []api.RiskKind) (byApp map[string][]api.RiskKind) {
-	for _, r := range risks {
-		if st.FeatureLevel() >= state.WriterLevel && api.RuleOf(r.Kind).Lasting && slices.Contains(accept, r.Kind) {
-			if byApp == nil {
-				byApp = map[string][]api.RiskKind{}
-			}
-			byApp[r.App] = append(byApp[r.App], r.Kind)
-		}
-	}
-	return byApp
-}

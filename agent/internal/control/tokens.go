@@ -11,7 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -70,6 +69,9 @@ func NewToken(st *state.State, req api.TokenRequest, now time.Time) (api.Token, 
 	}
 
 	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID, Expires: timeFromUnixMilli(terms.Expires)}
+	if req.Role == trust.RoleOperator {
+		made.Rights = new(terms.Rights)
+	}
 	return made, state.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash(), Terms: &terms, Ended: state.EndedTokens(st, now)}, nil
 }
 
@@ -77,14 +79,14 @@ func NewToken(st *state.State, req api.TokenRequest, now time.Time) (api.Token, 
 func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (state.TokenTerms, error) {
 	terms := state.TokenTerms{
 		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
-		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
+		Rights: req.Rights(), Unconfined: req.Unconfined,
 	}
 	ttl := peerapi.JoinTokenTTL
 	switch {
 	case req.Role == trust.RoleOperator:
 		ttl, terms.Operator, terms.Uses = peerapi.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
-	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined:
-		return terms, errors.New("name, can, apps, set and confined are for the role operator")
+	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined || req.Unconfined:
+		return terms, errors.New("name, can, apps, set, confined and unconfined are for the role operator")
 	}
 
 	if req.TTL != "" && req.TTL != api.TTLNever {
@@ -140,6 +142,16 @@ func tokenInfo(t state.PutToken, now time.Time) api.TokenInfo {
 		info.State = api.TokenUsedUp
 	}
 	return info
+}
+
+// unconfinedTokens returns the valid tokens for some apps that are not confined, unless their makers have asked for that.
+func unconfinedTokens(tokens []state.PutToken, now time.Time) (list []api.UnconfinedToken) {
+	for _, t := range tokens {
+		if t.IsOperatorToken() && t.Terms.Rights.Unconfined() && !t.Terms.Unconfined && !t.Expired(now) {
+			list = append(list, api.UnconfinedToken{ID: t.ID, Operator: t.Terms.Operator})
+		}
+	}
+	return list
 }
 
 // tokensCreatedOnHost returns the valid tokens that were created by a local user of host, or by its agent.

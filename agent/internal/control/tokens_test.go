@@ -17,6 +17,29 @@ func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
 	}
 }
 
+func TestOnlyStoredUnconfinedTokensAreReported(t *testing.T) {
+	now, ofWeb := time.Now(), topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}}
+	tokens := []state.PutToken{
+		{ID: "join"},
+		{ID: "stored", Terms: &state.TokenTerms{Operator: "ci", Rights: ofWeb}},
+		{ID: "expired", Terms: &state.TokenTerms{Operator: "ci", Rights: ofWeb, Expires: 1}},
+	}
+	for _, req := range []api.TokenRequest{
+		{Can: topology.CanWrite}, {Can: topology.CanRead, Set: "shop"},
+		{Can: topology.CanWrite, Set: "shop"}, {Can: topology.CanWrite, Set: "shop", Unconfined: true},
+	} {
+		req.Role = trust.RoleOperator
+		terms, err := tokenTermsOf(req, "new", now)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tokens = append(tokens, state.PutToken{ID: "new", Terms: &terms})
+	}
+	if got := unconfinedTokens(tokens, now); len(got) != 1 || got[0] != (api.UnconfinedToken{ID: "stored", Operator: "ci"}) {
+		t.Errorf("got %+v, want only the stored token", got)
+	}
+}
+
 func FuzzTermsOf(f *testing.F) {
 	f.Add("operator", "7d", "ann", "read", "web", 1)
 	f.Add("agent", "never", "", "", "", 0)

@@ -184,11 +184,7 @@ func (c *changePlanner) risksOf(present, next intent.App) (texts []string) {
 	for _, k := range planner.KeptDataOfNewApps(c.State, c.Obs, []intent.App{next}) {
 		texts = append(texts, fmt.Sprintf("%s would begin empty, and %s keeps earlier data of that name (ganglion volume list)", k.Copy, k.Host))
 	}
-	risks := admit.ProtectionRisks(present, next)
-	if len(admit.WorkerRisks(c.State, c.Obs, present)) == 0 {
-		risks = append(risks, admit.WorkerRisks(c.State, c.Obs, next)...)
-	}
-	for _, r := range api.RefusedRisks(risks) {
+	for _, r := range api.RefusedRisks(admit.ProtectionRisks(present, next)) {
 		texts = append(texts, OneLine(r.Text))
 	}
 	return texts

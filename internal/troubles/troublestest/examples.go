@@ -104,6 +104,8 @@ func breakMesh(in *troubles.Input, kind troubles.Kind, now time.Time) {
 		in.Hosts[0].Disk, in.Hosts[0].DiskFull = "disk full", true
 	case troubles.TokenExpires:
 		m.ExpiringTokens = []api.ExpiringToken{{Operator: "ci", Expires: now.Add(72 * time.Hour)}}
+	case troubles.TokenUnconfined:
+		m.UnconfinedTokens = []api.UnconfinedToken{{ID: "e747aymk", Operator: "ci"}}
 	case troubles.Maintenance:
 		h.Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: h.Name}
 	case troubles.MaintenanceStopped:
@@ -193,6 +195,8 @@ func breakApp(in *troubles.Input, web *topology.AppStatus, kind troubles.Kind, n
 		web.WithoutBackup = []string{"/srv/uploads"}
 	case troubles.MountHome:
 		web.NewMountHome = "/srv/uploads"
+	case troubles.ExposedToWorker:
+		web.ExposedTo = "h2"
 	case troubles.OneHost:
 		web.OneHost = "h1"
 	case troubles.Connections:

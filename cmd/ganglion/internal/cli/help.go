@@ -47,7 +47,7 @@ var examples = map[string][]string{
 	"backup list":     {"shop/db"},
 	"backup restore":  {"shop --at 2h", "shop/db --as staging/db"},
 	"snapshot save":   {"mesh.snap"},
-	"token create":    {"--uses 1 --host box4", "--role operator --can write --set shop --confined"},
+	"token create":    {"--uses 1 --host box4", "--role operator --can write --set shop"},
 	"mesh set":        {"rebalance=on"},
 }
 

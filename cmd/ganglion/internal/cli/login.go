@@ -101,7 +101,8 @@ func printLogin(c *cli, res loginResult) {
 	if res.Expires != nil {
 		until = "until " + localTimeText(*res.Expires)
 	}
-	fmt.Fprintf(c.out, "Operator %s of mesh %s may %s %s. The credentials are in %s.", res.Name, res.Mesh, res.Rights, until, textfile.OneLine(res.Dir))
+	fmt.Fprintf(c.out, "Operator %s of mesh %s may %s %s. The credentials are in %s.",
+		res.Name, res.Mesh, rightsText(res.Rights), until, textfile.OneLine(res.Dir))
 
 	if res.Login == "" {
 		addrs := []string{res.Addr}

@@ -42,7 +42,8 @@ image_root=off     no copy of an image runs as root, gains privileges by a setui
 self_cordon=off    no host takes itself out of service, whatever its disk, other
                    hosts or a reflex say. on is the default.
 
-workers=opt-in     a worker gets only apps that allow it. any is the default.
+workers=opt-in     a worker gets only apps that allow it. With any, the default,
+                   only apps with secrets or volumes must allow it.
 
 confined_reach=own a confined token adds no reference or after to an app of
                    others. any is the default.

@@ -3,7 +3,6 @@ package cli
 import (
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,44 +11,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSecretsOnAWorkerAreAcceptedOnceForAnApp(t *testing.T) {
+func TestSecretsAndVolumesStayOffAWorkerUntilTheAppAllowsIt(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", "sesame", "secret set pw")
-		m.Apply(virtual.App("web", 1), virtual.App("public", 1))
-		fresh := virtual.App("fresh", 1)
-		fresh.Secrets = map[string]intent.Secret{"pw": {}}
-		expect(t, m, 1, "app fresh may be placed on worker h2", declared(t, fresh, "1"), "plan -")
-		refuses := func(want bool, name string, place intent.Place) {
+		onWorker := func(app string, want bool) {
 			t.Helper()
-			app := virtual.App(name, 1)
-			if app.Place = place; name != "public" {
-				app.Secrets = map[string]intent.Secret{"pw": {}}
-			}
-			for _, line := range []string{"plan -", "apply - --detach"} {
-				got, _ := onMesh(t, m, declared(t, app, "1"), strings.Fields(line)...)
-				if (got.code == exitFailed) != want || strings.Contains(got.out+got.errs, "--accept worker-secrets") != want {
-					t.Errorf("%s: exit %d:\n%s%s", line, got.code, got.out, got.errs)
-				}
+			virtual.Sleep(time.Minute)
+			running := m.History().Running(app)
+			if len(running) != 2 || (running[0].Host == "h2" || running[1].Host == "h2") != want {
+				t.Errorf("want 2 copies, and one on the worker: %t: %v", want, running)
 			}
 		}
-		refuses(false, "public", intent.Place{Workers: true})
-		refuses(false, "web", intent.Place{Require: []string{"zone == 'none'"}})
-		refuses(true, "web", intent.Place{})
-		refuses(false, "web", intent.Place{Host: "h2"})
-		refuses(false, "web", intent.Place{Require: []string{"worker != 'true'"}})
-		refuses(false, "web", intent.Place{Workers: true})
-		expect(t, m, 0, "", "", "mesh set workers=opt-in")
-		refuses(false, "web", intent.Place{})
-		expect(t, m, 0, "", "", "mesh set workers=any")
-		refuses(false, "public", intent.Place{})
+		web := virtual.App("web", 2)
+		m.Apply(web)
+		onWorker("web", true)
 
-		web := virtual.App("web", 1)
-		web.Secrets = fresh.Secrets
-		expect(t, m, 0, "", "", "scale web 1 --detach")
-		expect(t, m, 1, "--accept worker-secrets", declared(t, web, "2"), "apply - --detach")
-		expect(t, m, 0, "may be placed on worker h2", declared(t, web, "2"), "apply - --detach --accept worker-secrets")
-		refuses(false, "web", intent.Place{})
+		web.Volumes = map[string]intent.Volume{"data": {}}
+		for _, line := range []string{"plan -", "apply - --detach"} {
+			expect(t, m, exitFailed, "first volume would be created on worker h2", declared(t, web, "1"), line)
+		}
+		web.Volumes, web.Secrets = nil, map[string]intent.Secret{"pw": {}}
+		expect(t, m, 0, "", declared(t, web, "2"), "apply - --detach")
+		onWorker("web", false)
+		expect(t, m, exitFailed, "lacks place.workers = true", "", "move web/0 h2")
+
+		web.Place.Workers = true
+		expect(t, m, 0, "", declared(t, web, "2"), "apply - --detach")
+		expect(t, m, 0, "", "", "move web/0 h2")
+		onWorker("web", true)
 	})
 }
 

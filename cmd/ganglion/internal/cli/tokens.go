@@ -40,8 +40,9 @@ run their copies: they never vote, and change and read nothing else.
 With --role operator the token is for a person or a script, who runs ganglion login
 with it once. The rights last until the token is revoked, or for 90 days.
 
-With --confined the operator deploys its apps or its set, and cannot give them
-rights on a host. Give such a token to a pipeline.`
+With --app or --set the token is confined: the operator deploys those apps, and
+cannot give them rights on a host. Give such a token to a pipeline. With
+--unconfined the operator can run programs as root on any host.`
 
 func tokenCreateCommand(c *cli) *cobra.Command {
 	var req api.TokenRequest
@@ -54,11 +55,15 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 	cmd.Flags().StringVar((*string)(&req.Can), "can", "", "the operator's rights: read or write")
 	cmd.Flags().StringArrayVar(&req.Apps, "app", nil, "limit the operator to this app; may be repeated")
 	cmd.Flags().StringVar(&req.Set, "set", "", "limit the operator to the apps of this set, such as a Compose project")
-	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host; needs --app or --set")
+	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host (default with --app or --set)")
+	cmd.Flags().BoolVar(&req.Unconfined, "unconfined", false, "let a token with --app or --set give its apps rights on a host, root included")
 	cmd.Flags().StringVar(&req.Name, "name", "", "the operator's name in history and events (default the token's id)")
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("confined") && !req.Confined { // --confined=false
+			req.Unconfined = req.Unconfined || req.Rights().Confined
+		}
 		if err := checkTokenFlags(cmd, req); err != nil {
 			return err
 		}
@@ -93,24 +98,45 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 		return usagef("create token: an operator needs rights; say --can read or --can write")
 	case operator && req.Host != "":
 		return usagef("create token: --host is for join tokens; --name names an operator")
-	case (req.Role == trust.RoleAgent || req.Role == trust.RoleWorker) && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" || req.Set != "" || req.Confined):
-		return usagef("create token: --can, --app, --set, --confined and --name are for operators; add --role operator")
+	case (req.Role == trust.RoleAgent || req.Role == trust.RoleWorker) && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" ||
+		req.Set != "" || req.Confined || req.Unconfined):
+		return usagef("create token: --can, --app, --set, --confined, --unconfined and --name are for operators; add --role operator")
 	case req.Confined && (req.Can != topology.CanWrite || len(req.Apps) == 0 && req.Set == ""):
 		return usagef("create token: --confined needs --can write, and --app or --set")
+	case req.Unconfined && !req.Rights().Unconfined():
+		return usagef("create token: --unconfined needs --can write, and --app or --set, and excludes --confined")
 	}
 	return nil
 }
 
-// tokenNote says when a new token expires and how to use it.
+// tokenNote says which rights a new token grants, when it expires, and how to use it.
 func tokenNote(t api.Token) string {
 	note := "The token never expires."
 	if t.Expires != nil {
 		note = "The token expires at " + localTimeText(*t.Expires) + "."
 	}
-	if t.Role == trust.RoleOperator {
-		note += " Its holder runs: ganglion login HOST --token TOKEN"
+	switch {
+	case t.Role == trust.RoleWorker:
+		return "A host that joins with this token is a worker, and only runs its copies. " + note
+	case t.Rights == nil:
+		return "Root of a host that joins with this token has all rights in the mesh. " + note
 	}
-	return note
+
+	rights := "The operator may " + rightsText(*t.Rights) + "."
+	if t.Rights.Confined {
+		rights += " Its apps get no rights on a host; --unconfined allows those."
+	} else if t.Rights.Can == topology.CanWrite {
+		rights += " That includes running programs as root on any host."
+	}
+	return rights + "\n" + note + " Its holder runs: ganglion login HOST --token TOKEN"
+}
+
+// rightsText returns an operator's rights, and marks those that reach beyond the apps that they name.
+func rightsText(r topology.Rights) string {
+	if r.Unconfined() {
+		return r.String() + " (unconfined)"
+	}
+	return r.String()
 }
 
 // localTimeText formats a time in the user's time zone.
@@ -151,7 +177,7 @@ func tokenRow(t api.TokenInfo) []string {
 	holder, can, used, expires := "any host", "join", "-", "never"
 	switch {
 	case t.Name != "":
-		holder, can = t.Name, topology.Rights{Can: t.Can, Apps: t.Apps, Set: t.Set, Confined: t.Confined}.String()
+		holder, can = t.Name, rightsText(topology.Rights{Can: t.Can, Apps: t.Apps, Set: t.Set, Confined: t.Confined})
 	case t.Host != "":
 		holder = t.Host
 	}
