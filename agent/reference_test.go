@@ -42,6 +42,7 @@ func TestReferencePageMatchesTheCode(t *testing.T) {
 	row(fmt.Sprint(cfg.PortRange[0], "–", cfg.PortRange[1]), "TCP and UDP", "hosts", "dynamic ports of copies", "[`port_range`](agent.md#network)")
 	row(fmt.Sprint(ingress.HTTPPort, ", ", ingress.HTTPSPort), "TCP", "users", "the ingress, while an app has a route", "[`ingress`](fields.md#ingress)")
 	table += fmt.Sprintf("\nWithin a host, the agent serves [DNS](services.md#names) at %s and at port %d of the copies' gateway. "+
-		"A [forwarder](services.md#without-nftables) listens on loopback at port %d.", resolver.Addr, netns.DNSPort, forward.Addr("", syntax.Reference{}).Port())
+		"A [forwarder](services.md#without-nftables) listens on loopback at port %d. "+
+		"The NATS server of a voter also holds a free port on loopback, which admits no client.", resolver.Addr, netns.DNSPort, forward.Addr("", syntax.Reference{}).Port())
 	docstest.Section(t, "files.md", "ports", table, *updateDocs)
 }

@@ -35,7 +35,19 @@ Attributes that a later version adds are to be ignored by readers that do not kn
 ` + "`{\"omitted_bytes\": N}`" + `. An event may arrive more than once: ` + "`id`" +
 	` identifies duplicates. A gap in ` + "`seq`" + ` of one ` + "`source`" + ` on NATS can be filled with
 ` + "`ganglion events --since`" + `; a gap there too means evicted or damaged records, or ` + "`dropped`" + ` says why.
+
+A subscriber [without credentials](../docs/reference/events.md#without-credentials) gets no text that may hold a secret. The tables say
+in italics what it gets instead.
 `
+
+// withoutLogin describes each value of the tag "show".
+var withoutLogin = map[string]string{
+	"login":    " *(without a login: a placeholder)*",
+	"sentence": " *(without a login: a general sentence)*",
+	"verb":     " *(without a login: no arguments)*",
+	"outcome":  " *(without a login: ok or failed)*",
+	"numbers":  " *(without a login: only numbers and booleans)*",
+}
 
 // EVENTS.md matches the code.
 func TestEventReferenceMatchesTheEventTypes(t *testing.T) {
@@ -64,7 +76,7 @@ func TestEventReferenceMatchesTheEventTypes(t *testing.T) {
 			if f.doc == "" {
 				t.Errorf("%s.%s has no comment", name, f.name)
 			}
-			fields = append(fields, fmt.Sprintf("`%s` %s: %s", f.name, f.typ, f.doc))
+			fields = append(fields, fmt.Sprintf("`%s` %s: %s%s", f.name, f.typ, f.doc, withoutLogin[f.show]))
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", k.Type, strings.TrimSpace(when), strings.Join(fields, "<br>"))
 	}
@@ -87,7 +99,7 @@ func named(form, sep string) string {
 	return area + sep + strings.Join(names[area], sep)
 }
 
-type fieldDoc struct{ name, typ, doc string }
+type fieldDoc struct{ name, typ, doc, show string }
 
 type structDoc struct {
 	doc    string
@@ -119,8 +131,9 @@ func structDocs(t *testing.T) map[string]structDoc {
 
 func fieldDocs(st *ast.StructType) (out []fieldDoc) {
 	for _, f := range st.Fields.List {
-		tag, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
-		out = append(out, fieldDoc{name: tag, typ: jsonType(f.Type), doc: strings.TrimSpace(f.Comment.Text())})
+		tag := reflect.StructTag(strings.Trim(f.Tag.Value, "`"))
+		name, _, _ := strings.Cut(tag.Get("json"), ",")
+		out = append(out, fieldDoc{name: name, typ: jsonType(f.Type), doc: strings.TrimSpace(f.Comment.Text()), show: tag.Get("show")})
 	}
 	return out
 }

@@ -3,7 +3,8 @@ package events
 // This file gives each event its type name. The names are methods rather than map entries, so that each struct implements
 // Payload. Passing any other type to New is then a compile error.
 //
-// A new event needs a struct in fields_*.go, a method here and an entry in Catalogue.
+// A new event needs a struct in fields_*.go, a method here and an entry in Catalogue. Each field that can hold text needs
+// a tag "show", which says what a subscriber without credentials gets of it. Package internal/eventlog/redact has the values.
 
 func (HostJoined) EventType() string        { return "host.joined" }
 func (HostSuspect) EventType() string       { return "host.suspect" }

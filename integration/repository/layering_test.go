@@ -46,7 +46,7 @@ var rules = []struct{ from, except, only, not, why string }{
 
 // pure packages read no clock, start no goroutine and do no I/O, so tests step them in virtual time.
 const pure = `consensus/planner consensus/state consensus/topology reflexes cmd/ganglion/internal/hostadd/plan internal/spec/
-	internal/dashboard/overview internal/eventlog/eventtext internal/live/decide internal/load/compose/ internal/mesh/leases
+	internal/dashboard/overview internal/eventlog/eventtext internal/eventlog/redact internal/live/decide internal/load/compose/ internal/mesh/leases
 	internal/packages/image internal/packages/signature internal/troubles internal/troubles/alerts internal/troubles/statustext
 	internal/wire/names internal/wire/reach internal/workload internal/lib/bytesize internal/lib/clip internal/lib/doubling internal/lib/fields internal/lib/lazyregexp
 	internal/lib/linediff internal/lib/pathtree internal/lib/phrase internal/lib/radix internal/lib/shellquote internal/lib/textfile`

@@ -157,7 +157,7 @@ func TestPrintedNATSCommandSubscribesToEvents(t *testing.T) {
 		awaitText(t, outputs[len(outputs)-1], "Subscribing on")
 	}
 	waittest.For(t, "each command hears web", func() error {
-		h1.Must("exec", "web/0", "--", "true") // emits an event
+		h1.Must("exec", "web/0", "--", "true", "s3cret") // emits an event
 		if i := slices.IndexFunc(outputs, func(out func() string) bool { return !strings.Contains(out(), `"ganglion.test.app.web.`) }); i >= 0 {
 			return fmt.Errorf("command %d has printed:\n%s", i, outputs[i]())
 		}
@@ -172,6 +172,12 @@ func TestPrintedNATSCommandSubscribesToEvents(t *testing.T) {
 		t.Errorf("the operator of web has got:\n%s", out)
 	}
 
+	for i, output := range outputs { // the first has no credentials, and is relayed by h2
+		if out := output(); strings.Contains(out, "s3cret") != (i > 0) || !strings.Contains(out, "app.exec") {
+			t.Errorf("command %d has printed:\n%s", i, out)
+		}
+	}
+
 	cert, key, ca := whole.Files()
 	tool := fmt.Sprintf("nats -s tls://%s:4222 --tlscert %q --tlskey %q --tlsca %q ", public, cert, key, ca)
 	waittest.For(t, "a durable consumer with the same files", func() error {
@@ -181,6 +187,14 @@ func TestPrintedNATSCommandSubscribesToEvents(t *testing.T) {
 		}
 		return nil
 	})
+	local := Local(t, h2)
+	local.Must("nats consumer add ganglion-test execs --pull --filter 'ganglion.test.app.*.*.exec' --defaults")
+	if out := local.Must("nats consumer next ganglion-test execs"); strings.Contains(out, "s3cret") || !strings.Contains(out, "needs a login") {
+		t.Errorf("a consumer without credentials has got:\n%s", out)
+	}
+	if out, err := local.Run("nats consumer rm --force ganglion-test audit"); err == nil || !strings.Contains(out, "belongs to a login") {
+		t.Errorf("a program deletes the consumer of a login: %v: %s", err, out)
+	}
 	cert, key, ca = web.Files()
 	if out, err := web.Run(fmt.Sprintf("nats -s tls://%s:4222 --tlscert %q --tlskey %q --tlsca %q --timeout 1s consumer next ganglion-test audit",
 		h1.Addr, cert, key, ca)); err == nil || !strings.Contains(out, "Permissions Violation") {

@@ -45,7 +45,7 @@ func (a *clientAuth) admitOperator(c server.ClientAuthentication, state *tls.Con
 // operatorRights lets an operator subscribe within a scope, and publish no event.
 func (a *clientAuth) operatorRights(s Scope) *server.Permissions {
 	if s.Whole {
-		return a.readerRights()
+		return a.readerRights(proxyAPIToken)
 	}
 	subscribe := &server.SubjectPermission{Allow: s.Patterns(a.cfg.Mesh)}
 	if len(subscribe.Allow) == 0 { // nats-server treats an empty list as "allow all", so allow one subject that has no events

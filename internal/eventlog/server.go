@@ -1,10 +1,12 @@
 package eventlog
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/url"
@@ -116,12 +118,15 @@ type Server struct {
 	ready chan struct{}
 	peers knownPeerServers
 
+	callers sync.Map // the *caller of each open client connection, by nats-server's client id
+
 	replica *replicaManager // nil unless cfg.Replica is set
 
 	mu     sync.Mutex
 	routes []string
 	opts   *server.Options // the running server's current options; nil before it starts
 	nats   *server.Server  // nil unless running
+	addr   *net.TCPAddr    // address of the client port; nil until it is open
 }
 
 // NewServer checks the configuration. Run starts the server.
@@ -160,8 +165,15 @@ func (s *Server) Run(ctx context.Context) error {
 	if err := s.waitReady(ctx, ns); err != nil {
 		return err
 	}
+	if !s.cfg.InProcessOnly {
+		closePort, err := s.openClientPort(ctx, ns)
+		if err != nil {
+			return fmt.Errorf("start NATS server: %w", err)
+		}
+		defer closePort()
+	}
 	if s.replica != nil {
-		defer s.replica.start(ctx, ns)()
+		defer s.replica.start(ctx, ns, s)()
 	}
 	close(s.ready)
 
@@ -238,7 +250,11 @@ func (s *Server) InProcessConn() (net.Conn, error) {
 	if ns == nil {
 		return nil, errors.New("connect to the embedded NATS server: it is not running")
 	}
-	return ns.InProcessConn()
+	conn, info, err := s.connect(ns, &caller{inProcess: true})
+	if err != nil {
+		return nil, fmt.Errorf("connect to the embedded NATS server: %w", err)
+	}
+	return &prefixedConn{conn, io.MultiReader(bytes.NewReader(infoLine(info)), conn)}, nil
 }
 
 // ClientURL is the URL for a client on this host, such as
@@ -246,11 +262,8 @@ func (s *Server) InProcessConn() (net.Conn, error) {
 func (s *Server) ClientURL() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.nats == nil || s.cfg.InProcessOnly {
-		return ""
-	}
-	addr, ok := s.nats.Addr().(*net.TCPAddr)
-	if !ok {
+	addr := s.addr
+	if s.nats == nil || addr == nil {
 		return ""
 	}
 	host := addr.IP.String()

@@ -3,6 +3,7 @@ package eventlog
 import (
 	"crypto/tls"
 	"net"
+	"sync"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -18,50 +19,61 @@ import (
 //     bound to: anonymous, may subscribe, never publish;
 //   - anything else is refused.
 //
+// Only hosts that are no workers, and operators, get the free text of events.
+//
 // All permissions are allow-lists. User names and passwords are ignored. When the list of NATS servers changes, the server
 // reloads and authorizes every connection again. A host therefore gains or loses a voter's permissions without having to
 // reconnect.
 type clientAuth struct {
 	cfg     *ServerConfig
 	replica *replicaManager
+	callers *sync.Map // Server.callers
 }
 
 // Check implements server.Authentication.
 func (a *clientAuth) Check(c server.ClientAuthentication) bool {
-	if a.replica.registerOwnConn(c) {
-		return true
-	}
-	if state := c.GetTLSConnectionState(); state != nil {
-		host, ok := a.cfg.hostOf(state)
-		if !ok {
-			return a.admitWorker(c, state) || a.admitOperator(c, state)
-		}
-		c.RegisterUser(a.hostUser(host, a.cfg.Voter(host, c.RemoteAddress())))
-		return true
+	known, ok := a.callers.Load(c.GetID())
+	if !ok {
+		return false
 	}
 
-	switch addr := c.RemoteAddress(); {
-	case addr == nil:
-		return false
-	case addr.Network() == "pipe": // net.Pipe: only this process can connect that way
-		user := a.hostUser(a.cfg.Name, true)
-		user.Permissions.Publish.Allow = append(user.Permissions.Publish.Allow, receiptRoot+">")
-		user.Permissions.Subscribe.Allow = append(user.Permissions.Subscribe.Allow, receiptRoot+">")
-		c.RegisterUser(user)
-		return true
-	default:
-		tcp, ok := addr.(*net.TCPAddr)
-		if !ok || !tcp.IP.IsLoopback() && !tcp.IP.Equal(net.ParseIP(a.cfg.Host)) {
-			return false
+	from := known.(*caller)
+	switch state := from.tls.Load(); {
+	case from.inProcess:
+		if !a.replica.registerOwnConn(c) {
+			user := a.hostUser(a.cfg.Name, true)
+			user.Permissions.Publish.Allow = append(user.Permissions.Publish.Allow, receiptRoot+">")
+			user.Permissions.Subscribe.Allow = append(user.Permissions.Subscribe.Allow, receiptRoot+">")
+			c.RegisterUser(user)
 		}
-		c.RegisterUser(&server.User{Permissions: a.readerRights()})
+		return true
+	case state != nil:
+		if host, ok := a.cfg.hostOf(state); ok {
+			c.RegisterUser(a.hostUser(host, a.cfg.Voter(host, from.addr)))
+		} else if a.admitWorker(c, state) {
+			return true
+		} else if !a.admitOperator(c, state) {
+			return a.refuse(from, "its certificate gives no access")
+		}
+		from.seesText.Store(true)
+		return true
+	case from.addr.IP.IsLoopback() || from.addr.IP.Equal(net.ParseIP(a.cfg.Host)):
+		c.RegisterUser(&server.User{Permissions: a.readerRights(proxyAnonymousToken)})
 		return true
 	}
+	return a.refuse(from, "a client on another machine needs the certificate of a login")
+}
+
+// refuse logs the address of a refused client, which nats-server does not know. It returns false.
+func (a *clientAuth) refuse(from *caller, why string) bool {
+	a.cfg.Logger.Warn("events: refused a NATS client", "from", from.addr, "reason", why)
+	return false
 }
 
 // readerRights returns the read-only permissions of a local program, or of an operator whose scope is the whole mesh.
-func (a *clientAuth) readerRights() *server.Permissions {
-	return a.cfg.allowConsumers(eventPermissions([]string{}))
+// proxyToken is as in allowConsumers.
+func (a *clientAuth) readerRights(proxyToken string) *server.Permissions {
+	return a.cfg.allowConsumers(eventPermissions([]string{}), proxyToken)
 }
 
 func (a *clientAuth) hostUser(host string, voter bool) *server.User {
@@ -69,7 +81,7 @@ func (a *clientAuth) hostUser(host string, voter bool) *server.User {
 	// configuration, and we configure no users.
 	p := eventPermissions(append(publishRights(a.cfg.Mesh, host, voter), subjectReceiptRequest+host))
 	p.Subscribe.Allow = append(p.Subscribe.Allow, subjectReceipt+host, subjectRoutes+"*")
-	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowStreamPublishing(p, host))}
+	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowStreamPublishing(p, host), proxyAPIToken)}
 }
 
 // eventPermissions allows subscribing to all events, and publishing only on the given subjects. An

@@ -1,7 +1,6 @@
 package eventlog
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -22,9 +21,7 @@ func (s *Server) options() (*server.Options, error) {
 	c := &s.cfg
 	o := &server.Options{
 		ServerName: c.Name,
-		Host:       c.Host,
-		Port:       natsPortOrRandom(c.Port),
-		DontListen: c.InProcessOnly,
+		DontListen: true, // clients come through openClientPort
 		NoSigs:     true,
 		// Only JetStream needs the system account, and addJetStream sets that up. Without JetStream it stays off, because
 		// its statistics cost traffic and CPU even when idle.
@@ -33,17 +30,16 @@ func (s *Server) options() (*server.Options, error) {
 		MaxPending:      maxPending,
 		PingInterval:    serverPingInterval,
 		WriteDeadline:   writeDeadline,
+		AuthTimeout:     (handshakeTimeout + connectTimeout).Seconds(),
 		// By default nats-server remembers the last 10,000 closed clients, for a monitoring page that is off here.
 		MaxClosedClients: 1,
 
-		CustomClientAuthentication: &clientAuth{cfg: c, replica: s.replica},
+		CustomClientAuthentication: &clientAuth{cfg: c, replica: s.replica, callers: &s.callers},
 	}
 
-	if c.TLS != nil {
-		o.TLSConfig = cmp.Or(c.ClientPortTLS, c.TLS).Clone()
-		o.AllowNonTLS = true // for loopback; clientAuth refuses everyone else
-	}
 	if c.ClusterPort != 0 {
+		// nats-server starts its routes only once it listens for clients itself. clientAuth refuses everybody at that port.
+		o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT
 		o.Cluster = server.ClusterOpts{
 			Name: c.ClusterName, Host: c.Host, Port: c.ClusterPort, Advertise: c.Advertise,
 			TLSConfig: combineTLSConfigs(c.TLS, s.dialTLS()),
@@ -60,14 +56,6 @@ func (s *Server) options() (*server.Options, error) {
 		return o, c.addJetStream(o)
 	}
 	return o, nil
-}
-
-// natsPortOrRandom maps port 0 to nats-server's value for "any free port".
-func natsPortOrRandom(port int) int {
-	if port == 0 {
-		return server.RANDOM_PORT
-	}
-	return port
 }
 
 // combineTLSConfigs returns one TLS config that uses the client config for outgoing connections and srv for incoming ones,

@@ -91,6 +91,8 @@ func TestAnonymousClientsMayOnlySubscribeFromLoopback(t *testing.T) {
 	}
 	witness, _ := client(t, "", nats.InProcessServer(s))
 	heard := subscribe(t, witness, "ganglion.>")
+	left := mustAppend(t, open(t, t.TempDir()), New(HostSubject("h1"), events.HostLeft{}))
+	genuine := string(appendJSON(&left, nil))
 	for _, url := range []string{s.ClientURL(), strings.Replace(s.ClientURL(), "//", "//h1:secret@", 1)} {
 		anon, refused := client(t, url)
 		story := subscribe(t, anon, "ganglion.>")
@@ -110,13 +112,13 @@ func TestAnonymousClientsMayOnlySubscribeFromLoopback(t *testing.T) {
 				t.Errorf("subscribing to %s: %v", subject, err)
 			}
 		}
-		if err := witness.Publish("ganglion.main.host.h1.left", []byte("true")); err != nil {
+		if err := witness.Publish("ganglion.main.host.h1.left", []byte(genuine)); err != nil {
 			t.Fatal(err)
 		}
-		if m := receive(t, story); string(m.Data) != "true" {
+		if m := receive(t, story); string(m.Data) != genuine {
 			t.Errorf("anonymous heard %q", m.Data)
 		}
-		if m := receive(t, heard); string(m.Data) != "true" {
+		if m := receive(t, heard); string(m.Data) != genuine {
 			t.Errorf("a forged message arrived: %q on %s", m.Data, m.Subject)
 		}
 	}

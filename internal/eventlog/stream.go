@@ -32,6 +32,7 @@ const (
 const (
 	codeUnavailable = uint16(server.JSClusterNotAvailErr)
 	codeNotFound    = uint16(server.JSStreamNotFoundErr)
+	codeNoConsumer  = uint16(server.JSConsumerNotFoundErr)
 	codeNoReplicas  = uint16(server.JSStreamReplicasNotSupportedErr)
 	codeTooLarge    = uint16(server.JSStreamMessageExceedsMaximumErr)
 	codeForbidden   = 19001 // jetStreamFilterProxy refuses the message, and retrying cannot help

@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	proxySubjectRoot = "_GANGLION"
-	proxyAPIToken    = "JS"   // subject token to which clients' $JS requests are mapped
-	proxyUploadToken = "FEED" // subject token to which ganglion-stream.<mesh> messages are mapped
-	proxyReplyToken  = "BACK" // prefixed to a request's reply subject inside the stream's account
+	proxySubjectRoot    = "_GANGLION"
+	proxyAPIToken       = "JS"   // subject token to which clients' $JS requests are mapped
+	proxyAnonymousToken = "ANON" // takes the place of proxyAPIToken for clients without credentials
+	proxyUploadToken    = "FEED" // subject token to which ganglion-stream.<mesh> messages are mapped
+	proxyReplyToken     = "BACK" // prefixed to a request's reply subject inside the stream's account
 
 	inboxRoot = "_INBOX" // prefix of consumers' inboxes
 	ackRoot   = "_FED"   // prefix of the acks for a host that writes events to the stream: _FED.<host>.…
@@ -45,13 +46,28 @@ type jetStreamFilterProxy struct {
 	isOrWasVoter func(host string) bool
 }
 
-// consumerOperations are the operations of JetStream's API that only read the stream, or concern
-// its consumers.
+// readOperations are the operations of JetStream's API that change nothing and concern no single consumer.
+func readOperations() []string {
+	return []string{"INFO", "STREAM.NAMES", "STREAM.LIST", "STREAM.INFO", "STREAM.MSG.GET", "DIRECT.GET", "CONSUMER.NAMES", "CONSUMER.LIST"}
+}
+
+// consumerOperations are the operations of JetStream's API on one existing consumer. Their subjects end in the names of the
+// stream and of the consumer.
 func consumerOperations() []string {
-	return []string{
-		"INFO", "STREAM.NAMES", "STREAM.LIST", "STREAM.INFO", "STREAM.MSG.GET", "DIRECT.GET",
-		"CONSUMER.MSG.NEXT", "CONSUMER.INFO", "CONSUMER.NAMES", "CONSUMER.LIST", "CONSUMER.DELETE", "CONSUMER.PAUSE", "CONSUMER.UNPIN", "CONSUMER.RESET",
+	return []string{"CONSUMER.MSG.NEXT", "CONSUMER.INFO", "CONSUMER.DELETE", "CONSUMER.PAUSE", "CONSUMER.UNPIN", "CONSUMER.RESET"}
+}
+
+// createOperations are the operations of JetStream's API that create or update a consumer.
+func createOperations() []string { return []string{"CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE"} }
+
+// cutOperation reports whether a message to $JS.<subject> asks for one of the operations, and returns the tokens that follow it.
+func cutOperation(subject string, operations []string) (arguments []string, ok bool) {
+	for _, op := range operations {
+		if hasSubjectPrefix(subject, "API."+op) {
+			return strings.Split(strings.TrimPrefix(subject, "API."+op), ".")[1:], true
+		}
 	}
+	return nil, false
 }
 
 // hasSubjectPrefix reports whether a NATS subject equals root or begins with root and a dot.
@@ -62,15 +78,18 @@ func hasSubjectPrefix(subject, root string) bool {
 // filterReaderRequest checks a reader's message to $JS.<subject>. It returns the message to forward, or the reason to refuse it.
 func (jetStreamFilterProxy) filterReaderRequest(subject string, data []byte) (*nats.Msg, error) {
 	passed := &nats.Msg{Subject: "$JS." + subject, Data: data}
-	switch {
-	case hasSubjectPrefix(subject, "ACK"), hasSubjectPrefix(subject, "FC"):
-		return passed, nil
-	case hasSubjectPrefix(subject, "API.CONSUMER.CREATE"), hasSubjectPrefix(subject, "API.CONSUMER.DURABLE.CREATE"):
+	if _, ok := cutOperation(subject, createOperations()); ok {
 		return passed, checkConsumerRequest(data)
-	case slices.ContainsFunc(consumerOperations(), func(op string) bool { return hasSubjectPrefix(subject, "API."+op) }):
+	}
+	if _, ok := cutOperation(subject, append(readOperations(), consumerOperations()...)); ok || isAckOrFlowControl(subject) {
 		return passed, nil
 	}
 	return nil, errors.New("ganglion manages this stream: clients may read it and use consumers")
+}
+
+// isAckOrFlowControl reports whether a message to $JS.<subject> answers a consumer's delivery.
+func isAckOrFlowControl(subject string) bool {
+	return hasSubjectPrefix(subject, "ACK") || hasSubjectPrefix(subject, "FC")
 }
 
 // checkConsumerRequest validates a request to create a consumer. It refuses a consumer that delivers to anything but an inbox, or
@@ -125,16 +144,25 @@ func (p jetStreamFilterProxy) filterHostPublish(host, subject string, data []byt
 
 // forwardClientRequests subscribes to clients' messages and forwards the permitted ones to the stream. outer is a connection in the
 // clients' NATS account, and inner is one in the stream's account.
-func (mgr *replicaManager) forwardClientRequests(outer, inner *nats.Conn) error {
+func (mgr *replicaManager) forwardClientRequests(outer, inner *nats.Conn, guard *consumerGuard) error {
 	g := jetStreamFilterProxy{mesh: mgr.cfg.Mesh, isOrWasVoter: mgr.isOrWasVoter}
 	api, feed := mgr.cfg.proxySubjectPrefix(proxyAPIToken), mgr.cfg.proxySubjectPrefix(proxyUploadToken)
-	for prefix, handle := range map[string]nats.MsgHandler{
-		api: func(m *nats.Msg) {
-			if m.Reply == "" || strings.HasPrefix(m.Reply, inboxRoot+".") {
-				passed, err := g.filterReaderRequest(strings.TrimPrefix(m.Subject, api), m.Data)
+	fromReader := func(prefix string) nats.MsgHandler {
+		return func(m *nats.Msg) {
+			if m.Reply != "" && !strings.HasPrefix(m.Reply, inboxRoot+".") {
+				return
+			}
+			subject := strings.TrimPrefix(m.Subject, prefix)
+			passed, err := g.filterReaderRequest(subject, m.Data)
+			if err != nil || !guard.take(readerRequest{subject: subject, data: m.Data, reply: m.Reply, login: prefix == api}) {
 				mgr.forwardOrRefuse(inner, passed, err, m.Reply)
 			}
-		},
+		}
+	}
+	anonymous := mgr.cfg.proxySubjectPrefix(proxyAnonymousToken)
+	for prefix, handle := range map[string]nats.MsgHandler{
+		api:       fromReader(api),
+		anonymous: fromReader(anonymous),
 		feed: func(m *nats.Msg) {
 			host, subject, _ := strings.Cut(strings.TrimPrefix(m.Subject, feed), ".")
 			if strings.HasPrefix(m.Reply, ackRoot+"."+host+".") {
@@ -168,15 +196,15 @@ func (mgr *replicaManager) forwardClientRequests(outer, inner *nats.Conn) error 
 // reconnect anyway.
 func (mgr *replicaManager) forwardOrRefuse(inner *nats.Conn, m *nats.Msg, refusal error, reply string) {
 	var answer server.ApiResponse
-	switch streamErr := *mgr.lastErr.Load(); {
-	case mgr.meta.Load() == nil:
-		if m != nil && (hasSubjectPrefix(m.Subject, pullSubject) || hasSubjectPrefix(m.Subject, "$JS.ACK")) {
-			return // send no error: the client would mistake any answer for an event or a confirmation
-		}
+	switch streamErr, ready := *mgr.lastErr.Load(), mgr.meta.Load() != nil; {
+	case (!ready || refusal != nil) && m != nil && (hasSubjectPrefix(m.Subject, pullSubject) || hasSubjectPrefix(m.Subject, "$JS.ACK")):
+		return // send no error: the client would mistake any answer for an event or a confirmation
+	case !ready:
 		if streamErr == nil {
 			streamErr = errNotBuilt
 		}
 		answer.Error = &server.ApiError{Code: http.StatusServiceUnavailable, ErrCode: codeUnavailable, Description: streamErr.Error()}
+	case errors.As(refusal, &answer.Error): // JetStream's own answer, such as that there is no such consumer
 	case refusal != nil:
 		answer.Error = &server.ApiError{Code: http.StatusForbidden, ErrCode: codeForbidden, Description: refusal.Error()}
 	default:

@@ -51,6 +51,7 @@ type replicaManager struct {
 	cfg   *ServerConfig
 	dir   replicaDir
 	nats  *server.Server
+	local InProcess // opens the manager's connections to nats
 	began time.Time
 
 	account  atomic.Pointer[server.Account]
@@ -79,9 +80,10 @@ func newReplicaManager(cfg *ServerConfig) *replicaManager {
 	return mgr
 }
 
-// registerOwnConn assigns accounts and rights to the manager's own in-process connections. It reports whether c is one of them.
+// registerOwnConn assigns accounts and rights to the manager's own connections. It reports whether the in-process client c is
+// one of them.
 func (mgr *replicaManager) registerOwnConn(c server.ClientAuthentication) bool {
-	if addr := c.RemoteAddress(); mgr == nil || addr == nil || addr.Network() != "pipe" {
+	if mgr == nil {
 		return false
 	}
 	switch c.GetOpts().Name {
@@ -103,7 +105,8 @@ func (mgr *replicaManager) isOrWasVoter(host string) bool {
 }
 
 // start runs the manager in a goroutine beside the server ns. The returned function stops it and waits for it.
-func (mgr *replicaManager) start(ctx context.Context, ns *server.Server) (stop func()) {
+func (mgr *replicaManager) start(ctx context.Context, ns *server.Server, local InProcess) (stop func()) {
+	mgr.local = local
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { mgr.run(ctx, ns) })
@@ -148,8 +151,8 @@ func (mgr *replicaManager) inspectReplica(ctx context.Context) *replicaReport {
 }
 
 // connectInProcess opens an in-memory connection to the embedded server, and calls the cancel function when it closes.
-// Replies use a private inbox prefix, because ordinary clients can read everything sent to the default _INBOX subjects.
-func connectInProcess(ns *server.Server, name string, cancel context.CancelCauseFunc) (*nats.Conn, error) {
+// Replies use a private inbox prefix, because clients can read what is sent to the default _INBOX subjects.
+func connectInProcess(ns InProcess, name string, cancel context.CancelCauseFunc) (*nats.Conn, error) {
 	return nats.Connect("", nats.InProcessServer(ns), nats.Name(name), nats.NoReconnect(), nats.Timeout(confirmTimeout), nats.CustomInboxPrefix("_KEEPER"),
 		nats.ClosedHandler(func(nc *nats.Conn) { cancel(closedErr(nc)) }),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})) // a dropped request times out at its sender
@@ -160,12 +163,12 @@ func connectInProcess(ns *server.Server, name string, cancel context.CancelCause
 func (mgr *replicaManager) runSession(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	inner, err := connectInProcess(mgr.nats, streamConnName, cancel)
+	inner, err := connectInProcess(mgr.local, streamConnName, cancel)
 	if err != nil {
 		return err
 	}
 	defer inner.Close()
-	outer, err := connectInProcess(mgr.nats, proxyConnName, cancel)
+	outer, err := connectInProcess(mgr.local, proxyConnName, cancel)
 	if err != nil {
 		return err
 	}
@@ -176,9 +179,11 @@ func (mgr *replicaManager) runSession(ctx context.Context) error {
 			_ = m.Respond(body) // if the reply fails, the poll just times out
 		}
 	})
-	if err = cmp.Or(err, mgr.forwardClientRequests(outer, inner)); err != nil {
+	guard := newConsumerGuard(mgr, inner)
+	if err = cmp.Or(err, mgr.forwardClientRequests(outer, inner, guard)); err != nil {
 		return err
 	}
+	defer guard.start(ctx)()
 
 	// Check rarely while the stream is healthy, and with a short backoff otherwise.
 	for round := 0; !mgr.mustStopJetStream(); round++ {

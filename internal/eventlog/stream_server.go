@@ -93,10 +93,10 @@ func (c *ServerConfig) accounts() ([]*server.Account, error) {
 }
 
 // allowConsumers adds the permissions needed to read the stream through JetStream consumers. Use it only for clients that
-// may see all events.
-func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions {
+// may see all events. proxyToken is proxyAPIToken, or proxyAnonymousToken for a client without credentials.
+func (c *ServerConfig) allowConsumers(p *server.Permissions, proxyToken string) *server.Permissions {
 	if c.Replica != nil {
-		p.Publish.Allow = append(p.Publish.Allow, c.proxySubjectPrefix(proxyAPIToken)+">")
+		p.Publish.Allow = append(p.Publish.Allow, c.proxySubjectPrefix(proxyToken)+">")
 		p.Subscribe.Allow = append(p.Subscribe.Allow, inboxRoot+".>")
 	}
 	return p

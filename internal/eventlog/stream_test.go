@@ -64,7 +64,7 @@ func (m *streamMesh) elect(voters ...string) {
 }
 
 func (m *streamMesh) start(host string) {
-	cfg := serverConfig(m.t, m.ca, host)
+	cfg := withRoles(serverConfig(m.t, m.ca, host))
 	cfg.Port, cfg.ClusterPort = m.ports[host][0], 0
 	cfg.Voter = func(host string, _ net.Addr) bool {
 		m.mu.Lock()

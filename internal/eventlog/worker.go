@@ -12,7 +12,7 @@ import (
 )
 
 // admitWorker authenticates a worker, a host with limited trust, by its certificate. It may publish its own events, like any
-// host. It may subscribe only to the events configured for it, and cannot read the JetStream stream.
+// host. It may subscribe only to the events configured for it, gets no free text, and cannot read the JetStream stream.
 func (a *clientAuth) admitWorker(c server.ClientAuthentication, state *tls.ConnectionState) bool {
 	if a.cfg.Worker == nil || len(state.PeerCertificates) == 0 {
 		return false

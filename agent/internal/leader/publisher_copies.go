@@ -65,7 +65,7 @@ func (t *publisher) jobRunEvent(run state.JobRunEvent) events.Payload {
 	case run.Outcome == topology.RunFailed && run.Again: // if Again is false, the job's host has already emitted AppNeedsHuman
 		return events.AppNeedsHuman{Reason: "its run has failed: " + run.Why, RunEnded: true}
 	case run.Outcome == topology.RunFailed:
-		return events.AppStopped{Reason: "its run has failed: " + run.Why, RunEnded: true}
+		return events.AppStopped{Reason: "its run has failed: " + run.Why, RunEnded: true, RunFailed: true}
 	case run.Overlap && t.skipped[run.App] == run.Of:
 		return nil
 	case run.Overlap:

@@ -107,7 +107,14 @@ func Of(e events.Event) Text {
 	// This event reports the end of a job's run. It is recorded by the leader, not by the host that ran the job, so omit the
 	// host from the sentence.
 	if f["run_ended"] == "true" {
-		phrase = "${it}"
+		switch {
+		case f["reason"] != "":
+			phrase = "${it}"
+		case f["run_failed"] == "true":
+			phrase = "The run of ${it} has failed"
+		default:
+			phrase = "The run of ${it} has ended"
+		}
 	}
 
 	text := fillPlaceholders(phrase, f)
