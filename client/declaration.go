@@ -72,6 +72,9 @@ type Project struct {
 	// Stranger is set if the files share so few services with the deployed set that they may be a different project with
 	// the same name. Apply then has the risk other-project.
 	Stranger bool
+	// Variables maps each value that the project has taken from the environment or an env file to the name of its
+	// variable. Mask these values in messages that others may read.
+	Variables map[string]string
 
 	compareErr error // why the project could not be compared with the mesh; nil if it was
 	engine     docker.Project
@@ -133,6 +136,7 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	if project != nil {
 		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, compareErr: unchecked}
 		d.Project.Stranger = admit.MayBeOtherProject(project.Stays, project.Added, len(project.Dropped))
+		d.Project.Variables = project.Variables
 		d.Project.engine = docker.Project{Name: project.Name, Volumes: project.Named}
 		for _, lost := range project.Lost {
 			d.Project.risks = append(d.Project.risks, api.NewRisks(api.RiskUnsetVariable, lost.App,

@@ -194,6 +194,12 @@ func detectSourceKind(path string) (string, error) {
 	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it, and no compose.yaml", path)
 }
 
+// IsGoProgram reports whether the declarations at path are a Go program.
+func IsGoProgram(path string) bool {
+	kind, _ := detectSourceKind(path) // Read reports the error
+	return kind == sourceGo
+}
+
 // runGoProgram runs the Go program in dir, which prints its intents as JSON.
 func runGoProgram(ctx context.Context, dir string, vars map[string]string) (intent.Intents, error) {
 	if _, err := exec.LookPath("go"); err != nil {

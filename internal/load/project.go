@@ -78,6 +78,8 @@ type Project struct {
 	Lost []compose.LostValue
 	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
+
+	Variables map[string]string // the name of the variable that has supplied each value
 }
 
 // convertForMesh converts a Compose project, taking into account what is already deployed.
@@ -157,7 +159,8 @@ func (l Loader) keepSecretsOfUnsetVars(src *composeSource, o compose.Options) (e
 
 // compareWithMesh builds the Project for a conversion result by comparing its apps with those of the mesh.
 func (s *composeSource) compareWithMesh(deployed []compose.DeployedApp, result compose.Result) *Project {
-	p := &Project{Set: s.set, Secrets: result.Secrets, Name: s.model.Name, Named: result.Named}
+	p := &Project{Set: s.set, Secrets: result.Secrets, Name: s.model.Name, Named: result.Named, Variables: map[string]string{}}
+	addVariableValues(p.Variables, s.model.Root)
 	for _, d := range result.Data {
 		d.Source = s.dir.path(d.Source)
 		p.Data = append(p.Data, d)

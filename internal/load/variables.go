@@ -2,12 +2,14 @@ package load
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 )
 
 // Vars merges the variables from --var-file files and from --var NAME=VALUE arguments, in that order. A later value replaces
@@ -45,4 +47,16 @@ func (l Loader) refuseVars() error {
 		return nil
 	}
 	return api.Invalidf("--var is for HCL and Go programs; a Compose file takes its variables from the environment and from .env")
+}
+
+// addVariableValues adds the values that variables have put into a part of a Compose project, each with its variable's name.
+func addVariableValues(namesByValue map[string]string, n *model.Node) {
+	for _, part := range n.Parts {
+		if part.Variable != "" {
+			namesByValue[part.Text] = part.Variable
+		}
+	}
+	for _, child := range slices.Concat(n.Items, n.Entries) {
+		addVariableValues(namesByValue, child)
+	}
 }

@@ -56,6 +56,9 @@ when every declared app runs and passes its checks. Copies that wait for a host
 that is off or drained do not count. Without --timeout, it gives up after no progress
 for update.deadline plus update.healthy_for; the largest sum among the apps counts.
 
+Without --verbose it prints no value of env, of a command, of a URL or of a file's
+content, and masks the values of variables in messages.
+
 An apply that would lose data or a secret, or expose one, is refused and changes
 nothing. A terminal is asked; a script gets exit 1 and the --accept KIND to add.
 
@@ -90,7 +93,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	cmd.Flags().BoolVar(&a.keptData, "kept-data", false, "start a new app from the data that a host keeps of a deleted app of its name")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().BoolVar(&a.verbose, "verbose", false, "at a terminal, print every field of new declarations, as a script gets them")
+	addVerboseFlag(cmd, &a.verbose)
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", true, "fail if a registry refuses or cannot be reached; to go on, use --pull missing")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
@@ -107,6 +110,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if !a.requireRegistry {
 		return usagef("apply: --require-registry cannot be turned off; to keep the present images, use --pull missing")
 	}
+	if !a.verbose {
+		a.cli.hideValues()
+	}
 	if a.live {
 		return a.deployLiveProgram(ctx, path)
 	}
@@ -119,6 +125,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
+	a.cli.maskVariablesOf(d)
 	noteDroppedApps(a.cli, d)
 	if a.cli.interactive && !a.yes {
 		d.ConfirmUpgrade = a.confirmUpgrade
@@ -164,6 +171,7 @@ func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResp
 
 func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Intents, resp api.ApplyResponse) error {
 	if a.format.isJSON() {
+		resp.Changes = a.cli.values.hideInChanges(resp.Changes)
 		return a.cli.printJSON(resp)
 	}
 
@@ -219,7 +227,7 @@ func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.A
 		out = a.cli.errs
 	}
 	for _, line := range waiting {
-		fmt.Fprintln(out, line)
+		fmt.Fprintln(out, a.cli.values.mask(line))
 	}
 	if len(waiting) == 0 && !a.format.isJSON() {
 		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, intents, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
@@ -284,7 +292,7 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 		return
 	}
 	sign := map[string]struct{ mark, colour string }{intent.OpAdd: {"+", green}, intent.OpChange: {"~", yellow}, intent.OpRemove: {"-", red}}
-	for _, ch := range changes {
+	for _, ch := range c.values.hideInChanges(changes) {
 		s := sign[ch.Op]
 		verb := ""
 		if ch.Kind == intent.ChangeSecret {
@@ -353,6 +361,8 @@ func printReflexStages(c *cli, rules []string, verb, soakTime string) {
 func fieldValueText(v any) string {
 	if v == nil {
 		return "(none)"
+	} else if hidden, ok := v.(hiddenValue); ok {
+		return hidden.String()
 	}
 	var out strings.Builder
 	enc := json.NewEncoder(&out)

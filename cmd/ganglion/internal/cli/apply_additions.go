@@ -23,7 +23,7 @@ func printAdditions(c *cli, intents intent.Intents, changes []intent.Change) (ot
 		line := fmt.Sprintf("%s %s %s", c.colour(true, green, "+"), ch.Kind, c.colour(true, bold, ch.Name))
 		i := slices.IndexFunc(intents.Apps, func(app intent.App) bool { return app.Name == ch.Name })
 		if ch.Kind == intent.ChangeApp && i >= 0 {
-			line += ": " + textfile.Escaped(summarizeApp(intents.Apps[i]))
+			line += ": " + textfile.Escaped(c.values.mask(summarizeApp(intents.Apps[i])))
 		}
 		fmt.Fprintln(c.out, line)
 	}

@@ -61,6 +61,8 @@ type cli struct {
 	vars  map[string]string // the values of --var and --var-file
 	login string            // the value of --login
 
+	values *valueFilter // hides the values of variables; nil: the command prints them
+
 	sshDest string        // the value of --ssh
 	sshPool *sshroot.Pool // the pool of ssh connections; created by the first call of cli.ssh
 

@@ -17,6 +17,9 @@ import (
 func fileChange(app string, f intent.FieldChange, packages []topology.PackageChange) (heading string, p topology.PackageChange, ok bool) {
 	if key, isFile := strings.CutPrefix(f.Path, "files."); isFile {
 		if key, ok := strings.CutSuffix(key, ".content"); ok {
+			if f.From == (hiddenValue{}) || f.To == (hiddenValue{}) {
+				return "file " + key, topology.PackageChange{Files: []topology.FileChange{{Path: ".", Note: "content hidden"}}}, true
+			}
 			lines := linediff.Lines(contentText(f.From), contentText(f.To))
 			return "file " + key, topology.PackageChange{Files: []topology.FileChange{{Path: ".", Lines: lines}}}, true
 		}

@@ -123,7 +123,9 @@ func dryRunLiveProgram(ctx context.Context, c *cli, req api.ApplyRequest, pull, 
 	}
 
 	if f.isJSON() {
-		err = c.printJSON(plan)
+		shown := plan
+		shown.Changes, shown.Flips = c.values.hideInChanges(plan.Changes), c.values.hideInChanges(plan.Flips)
+		err = c.printJSON(shown)
 	} else {
 		if simulatedTime != "" {
 			fmt.Fprintln(c.out, "rehearsed for", when.Format("Mon 2006-01-02 15:04 MST"))

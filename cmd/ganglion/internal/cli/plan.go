@@ -32,7 +32,7 @@ type planRequest struct {
 func planCommand(c *cli) *cobra.Command {
 	var req planRequest
 	var from, at string
-	var live bool
+	var live, verbose bool
 	var source sourceFlags
 	cmd := &cobra.Command{
 		Use: "plan [PATH…]", Short: "Show what apply, or the loss or drain of hosts, would change",
@@ -41,6 +41,7 @@ effect of losing or draining hosts: the copies that would move, find no place or
 be down, and the capacity left on each host. PATH and these flags can be
 combined. Nothing in the mesh is changed. An image with run.build is built on this
 machine, to see whether it differs. -o wide lists the capacity of unchanged hosts too.
+Like apply, it hides the values of env, commands and variables without --verbose.
 
 With --lose it also says how much each copy with volumes would lose, and how it
 would start again from its mirror or its backup.
@@ -68,6 +69,7 @@ refused. Give plan the --accept, --yes and --kept-data that apply will get.`,
 	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
 	cmd.Flags().StringVar(&at, "at", "", "with --live: as if it were this time, such as 22:00 or '2026-03-01 12:00'")
+	addVerboseFlag(cmd, &verbose)
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -79,6 +81,9 @@ refused. Give plan the --accept, --yes and --kept-data that apply will get.`,
 			args = []string{path}
 		}
 
+		if !verbose {
+			c.hideValues()
+		}
 		if !live && at != "" {
 			return usagef("plan: --at needs --live, because only a live program reads the time")
 		}
@@ -108,7 +113,9 @@ func showPlan(ctx context.Context, c *cli, req planRequest, o client.LoadOptions
 	}
 
 	if f.isJSON() {
-		err = c.printJSON(planJSON{preview, loss.Losses})
+		shown := planJSON{preview, loss.Losses}
+		shown.Changes = c.values.hideInChanges(preview.Changes)
+		err = c.printJSON(shown)
 	} else {
 		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.isWide())
 		for _, l := range loss.Losses {
@@ -180,6 +187,7 @@ func makePlan(
 	if err = cmp.Or(err, checkPrune("plan", d)); err != nil {
 		return preview, err
 	}
+	c.maskVariablesOf(d)
 	noteDroppedApps(c, d)
 
 	c.pushLog = c.outUnlessJSON(f)

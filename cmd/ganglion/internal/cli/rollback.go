@@ -23,6 +23,7 @@ type rollbackCmd struct {
 	req     api.RollbackRequest
 	risks   riskPrompt
 	detach  bool
+	verbose bool
 	timeout time.Duration
 }
 
@@ -52,9 +53,13 @@ A terminal is asked; a script gets exit 1 and the --accept KIND to add.`,
 	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "do not ask, and agree to a version that lacks a volume with files, or has it at another path")
 	b.risks.addFlag(cmd)
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
+	addVerboseFlag(cmd, &b.verbose)
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !b.verbose {
+			c.hideValues()
+		}
 		s, err := c.selectApps(cmd.Context(), "rollback", args[0])
 		if err = s.requireWholeApp("rollback", args[0], err); err != nil {
 			return err

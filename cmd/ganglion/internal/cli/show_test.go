@@ -115,7 +115,7 @@ func TestRollbackNamesBothVersions(t *testing.T) {
 	}{
 		"back": {
 			api.RollbackResponse{ApplyResponse: api.ApplyResponse{Versions: map[string]string{"web": "a"}, Changes: changes}, From: "b"},
-			"web goes back from version b to version a\n~ app web\n    run.command  [\"two\"] -> [\"one\"]\nweb a runs and is ready\n",
+			"web goes back from version b to version a\n~ app web\n    run.command  (hidden) -> (hidden)\nweb a runs and is ready\n",
 		},
 		"gone already": {
 			api.RollbackResponse{ApplyResponse: api.ApplyResponse{Versions: map[string]string{"web": "a"}}, From: "a", GivenUp: "b", Why: "it failed", Earlier: "0"},
