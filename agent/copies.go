@@ -91,6 +91,9 @@ func (m *meshMember) copiesConfig() copies.Config {
 		Frozen:     m.automationFreezeForApp,
 		Networks:   netns.New(m.cfg.copyNetworksConfig(m.log)),
 
+		PackageGrants: m.packages.artifacts,
+		SaveMasks:     m.secrets.cache.SaveMasks,
+
 		Clear:    m.data.ClaimCopyDir,
 		Data:     m.data.PrepareCopyData,
 		Flush:    m.data.Flush,

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/workload/masks"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
 )
 
@@ -86,7 +87,7 @@ const (
 	fileAddress     = "address.json" // the address at which a leader last heard from this host
 	fileNames       = "names.json"
 	fileSecrets     = "secrets.json"
-	fileMasks       = "masks.json"
+	fileMasks       = masks.FileName
 	fileBoot        = "boot.json"
 
 	fileFreeze        = "freeze.json"

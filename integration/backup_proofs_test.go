@@ -252,3 +252,19 @@ services: {%s: {image: site, command: [sleep, "100000"], volumes: ["uploads:%s"]
 	m.backUp(h, "shop/api")
 	m.says(h, 1, "verify.command has failed", "backup", "verify", "shop/api")
 }
+
+// A proof runs as nobody, who must not get the package.
+func TestProofReadsThePackageOfItsAppByAGroupOfItsOwn(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "run"), []byte("#!/bin/sh\nexec \"$@\"\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	run := fmt.Sprintf("run {\nartifact = %q\ncommand = [\"./run\", \"sleep\", \"100000\"]\n}", dir)
+	const fields = rowsDump + `verify { command = ["sh", "-c", "./run true && id -G | grep -qw 65529"] }`
+	m := newSavingMesh(t, 1)
+	h := m.start(fmt.Sprintf(dumpedApp, "db", run, fields))
+	m.inState(h, "db", "echo order >rows", "")
+	m.backUp(h, "db")
+	h.Must("backup", "verify", "db")
+}

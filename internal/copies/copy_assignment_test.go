@@ -71,7 +71,7 @@ func TestStartFailureIsReportedImmediately(t *testing.T) {
 		why  string
 	}{
 		"binary":      {command("missing"), "does not exist"},
-		"artifact":    {artifact("sha256:gone"), "nobody has it"},
+		"artifact":    {withArtifact("sha256:gone"), "nobody has it"},
 		"placeholder": {command("sleep", "${port.nope}"), "port.nope"},
 		"signal":      {func(a *state.Assignment) { a.Spec.Stop.Signal = "SIGWHAT" }, "SIGWHAT"},
 	} {

@@ -211,7 +211,7 @@ func TestStopDelayPassesWhileTheNextPackageIsFetched(t *testing.T) {
 			old := r.pids()[web]
 
 			r.stock("sha256:next", packages.State{Why: "fetching"})
-			r.set(assign("web", 0, 6, delay, version("v2"), artifact("sha256:next")))
+			r.set(assign("web", 0, 6, delay, version("v2"), withArtifact("sha256:next")))
 			pass(c.fetch)
 			r.stock("sha256:next", packages.State{Ready: true, Dir: "/next"})
 			if pass(c.delayLeft - ms); r.pids()[web] != old {

@@ -76,7 +76,7 @@ func TestExitsOfUnassignedJobsAreDiscarded(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		job, fetched := copyOf("job", 0), copyOf("fetched", 0)
 		r.stock("sha256:a", packages.State{Ready: true, Dir: "/a"})
-		both := []state.Assignment{assign("job", 0, 7, once), assign("fetched", 0, 7, once, artifact("sha256:a"))}
+		both := []state.Assignment{assign("job", 0, 7, once), assign("fetched", 0, 7, once, withArtifact("sha256:a"))}
 		r.set(both...)
 		r.kill()
 		r.host.Exit(job, 0)

@@ -108,8 +108,8 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 		return nil
 	}
 
-	memory, user, err := r.reserveSecretFilesDir(ctx)
-	if err != nil {
+	memory, user, err := r.secrets.reserveUser(ctx, assigned.spec)
+	if r.secrets.reserved = memory != ""; err != nil {
 		return err
 	}
 
@@ -161,20 +161,6 @@ func (r *runner) wrapMissingSourceError(err error) error {
 		return &workload.StartError{ID: r.id, Err: err}
 	}
 	return err
-}
-
-// reserveSecretFilesDir returns the in-memory directory for files that hold secrets, and the copy's user. The directory is
-// "" if the driver has none.
-func (r *runner) reserveSecretFilesDir(ctx context.Context) (appfiles.FilesDir, appfiles.Owner, error) {
-	if d, ok := r.m.cfg.Driver.(workload.SecretsDriver); ok {
-		if keeper, ok := d.SecretFiles().(workload.SecretFilesDirReserver); ok {
-			r.secrets.exist = true
-			dir, uid, gid, err := keeper.ReserveFiles(ctx, r.assignment.spec)
-			r.secrets.reserved = dir != ""
-			return appfiles.FilesDir(dir), appfiles.Owner{UID: uid, GID: gid}, err
-		}
-	}
-	return "", appfiles.Owner{UID: os.Geteuid(), GID: os.Getegid()}, nil
 }
 
 // pathOfFile returns the path at which the copy sees a file.

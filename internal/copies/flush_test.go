@@ -15,7 +15,7 @@ import (
 func TestVolumesAreFlushedBeforeAnExitIsReported(t *testing.T) {
 	id := copyOf("db", 0)
 	data := func(a *state.Assignment) { a.Data.ID = 5 }
-	job, service := assign("db", 0, 7, data, once, artifact("sha256:a")), assign("db", 0, 7, data, artifact("sha256:a"))
+	job, service := assign("db", 0, 7, data, once, withArtifact("sha256:a")), assign("db", 0, 7, data, withArtifact("sha256:a"))
 	halted := service
 	halted.Placement.Stopped = true
 	for name, c := range map[string]struct {
@@ -24,7 +24,7 @@ func TestVolumesAreFlushedBeforeAnExitIsReported(t *testing.T) {
 	}{
 		"a job without an agent":          {before: job, after: job},
 		"a stopped copy without an agent": {before: service, after: halted},
-		"an adopted job without an order": {before: job, after: assign("db", 0, 8, data, once, artifact("sha256:gone")), adopted: true},
+		"an adopted job without an order": {before: job, after: assign("db", 0, 8, data, once, withArtifact("sha256:gone")), adopted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {

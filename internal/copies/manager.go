@@ -33,6 +33,8 @@ type Config struct {
 	Dir      string        // existing directory for state that must survive a restart
 	// Packages provides the directories that copies run from. Nil: there are none.
 	Packages Packages
+	// PackageGrants lets the users of copies read their packages. It is needed if Packages is set.
+	PackageGrants PackageGrants
 	// Services provides the addresses and the readiness of other apps. Nil: none is known.
 	Services Services
 	// Networks creates the network namespaces of copies that do not use the host's network. The Manager calls its Run
@@ -40,6 +42,9 @@ type Config struct {
 	Networks *netns.Manager
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
+	// SaveMasks writes the masks of new secret values to the disk, where the collector of output finds them. It is called
+	// before a copy gets a value. Optional.
+	SaveMasks func() error
 	// Clear empties a copy's directory if its files belong to a deleted app of the same name. The last argument identifies
 	// the current app, by the Raft index of its creation. Clear is optional. It is called before every start except an
 	// immediate restart.
@@ -121,6 +126,12 @@ func (c *Config) validate() error {
 	if c.Packages == nil {
 		c.Packages = noPackages{}
 	}
+	if c.PackageGrants == nil {
+		c.PackageGrants = noGrants{}
+	}
+	if c.SaveMasks == nil {
+		c.SaveMasks = func() error { return nil }
+	}
 	if c.Services == nil {
 		c.Services = emptyServiceDirectory{}
 	}
@@ -198,7 +209,7 @@ type Manager struct {
 	awaitingConfirmation bool
 	confirmed            bool                                 // the mesh has sent or confirmed assignments
 	displaced            map[workload.CopyID]copyOnOldDataDir // adopted copies that still write to a moved or replaced data_dir
-	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets
+	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets, or a reserved user
 	nets                 map[workload.Handle]workload.Net     // the network of each adopted copy; read-only
 	networksInUse        map[workload.CopyID]netClaim         // the networks that copies hold
 	assignments          map[workload.CopyID]copyAssignment   // the desired state of each copy that is assigned to this host
@@ -291,6 +302,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.loadMissedExits()
 	m.secrets = adoptSecrets(ctx, &m.cfg, adopted)
 	adopted = m.handOverIngressProcesses(adopted)
+	m.adoptPackageGrants(ctx, adopted)
 	m.newestAdopted = newestGeneration(adopted)
 	m.findCopiesOnOldDataDir(adopted)
 	m.nets = adoptNetworks(m.cfg.Networks, adopted)

@@ -319,7 +319,7 @@ func (r *runner) cleanUpOneOff(ctx context.Context) {
 		r.m.log.Warn("clean up after a one-off command", "copy", r.id.ParentCopy().String(), "error", err)
 	}
 	r.scratch.deleteDropped()
-	r.secrets.remove(ctx)
+	r.releaseUser(ctx)
 	r.removeFiles()
 	r.net.release()
 }

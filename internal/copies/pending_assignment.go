@@ -48,6 +48,7 @@ func (r *runner) applyOrDeferAssignment(ctx context.Context, assigned copyAssign
 		} else if st.Ready {
 			st.Why = waitReason
 		}
+		r.reserveUserWhileWaiting(ctx, assigned)
 		next := &pendingAssignment{assignment: assigned, since: time.Now(), state: st, packageChanged: packageChanged}
 		reported := false
 		if a := r.pending; a != nil && a.assignment.target.Generation == assigned.target.Generation {

@@ -20,7 +20,7 @@ func TestACopyWaitsForItsPackage(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.stock("sha256:new", coming)
-		r.set(assign("web", 0, 5, artifact("sha256:new")))
+		r.set(assign("web", 0, 5, withArtifact("sha256:new")))
 		pass(time.Hour)
 		rep := r.report(web)
 		if rep.State != topology.CopyFetching || rep.Generation != 5 || rep.Version != "v1" || rep.Failed || rep.Why != coming.Why || rep.Age != 0 || rep.Pid != 0 {
@@ -48,7 +48,7 @@ func TestOldVersionRunsUntilTheNewPackageArrives(t *testing.T) {
 		pass(2 * time.Second)
 		pid := r.pids()[web]
 		r.stock("sha256:new", coming)
-		next := assign("web", 0, 2, artifact("sha256:new"), version("v2"))
+		next := assign("web", 0, 2, withArtifact("sha256:new"), version("v2"))
 		r.set(next)
 		pass(time.Minute)
 		rep := r.report(web)
@@ -84,12 +84,12 @@ func TestStoppingACopyDoesNotWaitForItsPackageDownload(t *testing.T) {
 		r.set(assign("web", 0, 1))
 		r.stock("sha256:new", coming)
 		stopped := func(a *state.Assignment) { a.Placement.Stopped = true }
-		r.set(assign("web", 0, 2, artifact("sha256:new"), version("v2"), stopped))
+		r.set(assign("web", 0, 2, withArtifact("sha256:new"), version("v2"), stopped))
 		pass(time.Second)
 		if rep := r.report(web); rep.State != topology.CopyStopped || len(r.pids()) != 0 {
 			t.Fatalf("stopped: %+v", rep)
 		}
-		r.set(assign("web", 0, 3, artifact("sha256:new"), version("v2")))
+		r.set(assign("web", 0, 3, withArtifact("sha256:new"), version("v2")))
 		if rep := r.report(web); rep.State != topology.CopyFetching {
 			t.Fatalf("started again: %+v", rep)
 		}
@@ -107,7 +107,7 @@ func TestAdoptedCopyKeepsRunningDuringAPackageFetch(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.stock("sha256:old", packages.State{Dir: "/trees/old", Ready: true})
-		old, next := assign("web", 0, 1, artifact("sha256:old")), assign("web", 0, 2, artifact("sha256:new"), version("v2"))
+		old, next := assign("web", 0, 1, withArtifact("sha256:old")), assign("web", 0, 2, withArtifact("sha256:new"), version("v2"))
 		r.set(old)
 		pid := r.pids()[web]
 		for _, as := range []state.Assignment{old, next} {
@@ -134,12 +134,12 @@ func TestRestartWaitsForAMissingPackage(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.stock("sha256:new", arrived)
-		r.set(assign("web", 0, 1, artifact("sha256:new")))
-		r.set(assign("web", 0, 1, artifact("sha256:new"), func(a *state.Assignment) { a.Placement.Stopped = true }))
+		r.set(assign("web", 0, 1, withArtifact("sha256:new")))
+		r.set(assign("web", 0, 1, withArtifact("sha256:new"), func(a *state.Assignment) { a.Placement.Stopped = true }))
 		pass(time.Second)
-		r.set(assign("web", 0, 2, artifact("sha256:new")))
+		r.set(assign("web", 0, 2, withArtifact("sha256:new")))
 		r.stock("sha256:new", coming)
-		r.set(assign("web", 0, 3, artifact("sha256:new")))
+		r.set(assign("web", 0, 3, withArtifact("sha256:new")))
 		pass(time.Second)
 		r.stock("sha256:new", arrived)
 		if rep := r.report(web); rep.State != topology.CopyRunning || rep.Pid == 0 || rep.Generation != 3 {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -184,7 +185,9 @@ func (r *runner) sandboxProof() {
 	// default home directory is not writable in the container, so use /tmp.
 	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
 
-	r.proof.packageDir = spec.Package
+	if r.proof.packageDir = spec.Package; spec.Package != "" {
+		spec.Container.Groups = []string{strconv.Itoa(proofGroup)}
+	}
 	spec.Dir = r.assignment.app.Run.Dir
 	spec.Dir = program.WorkDir(*spec, filepath.Join(r.copyDir(), "state"))
 	if name := spec.Command[0]; spec.Package != "" && strings.Contains(name, "/") && !filepath.IsAbs(name) {

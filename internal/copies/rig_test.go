@@ -131,7 +131,7 @@ func (r *rig) stock(artifact string, st packages.State) {
 	synctest.Wait()
 }
 
-func artifact(name string) func(*state.Assignment) {
+func withArtifact(name string) func(*state.Assignment) {
 	return func(a *state.Assignment) { a.Spec.Run.Artifact = name }
 }
 

@@ -35,6 +35,7 @@ type runner struct {
 	releaser   resourceReleaser
 	secrets    secretFiles
 	files      writtenFiles
+	access     packageAccess
 	scratch    scratchFiles
 	net        copyNet
 	dumpLoad   dumpLoader
@@ -98,7 +99,8 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	if main != nil {
 		inst := main.Instance()
-		r.checks.binds = inst.Spec.Binds
+		r.checks.binds, r.access = inst.Spec.Binds, packageAccessOf(inst.Spec)
+		r.secrets.holdsUser = r.secrets.exist && r.access.dir != ""
 		r.net.setClaim(networkOwnershipOf(inst.Spec, m.nets[main]), inst.Spec.Version)
 		r.published = publishedRunnerState{
 			version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{
@@ -197,6 +199,7 @@ func (r *runner) run(ctx context.Context) {
 			continue
 		}
 		r.net.release()
+		r.releaseUser(ctx)
 		r.removeFiles()
 		r.dataWatch.trust("")
 		r.releaser.releaseUnassigned(ctx, r.id)
@@ -264,12 +267,9 @@ func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
 	}
 
 	r.saveState()
-	state := r.sup.Status().State
-	if r.handle == nil {
-		r.secrets.removeIfStopped(ctx, state)
-		if state == workload.StateStopped || state == workload.StateFailed {
-			r.net.release()
-		}
+	if state := r.sup.Status().State; r.handle == nil && (state == workload.StateStopped || state == workload.StateFailed) {
+		r.releaseUser(ctx)
+		r.net.release()
 	}
 	r.publish()
 	r.scratch.recordOwner(r.sup.Status().Instance)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/packages/appfiles"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -99,19 +101,27 @@ type secretFiles struct {
 	// reserved keeps the secrets directory even if the app has no secrets. The app's declared files rely on that directory,
 	// and on the uid that is allocated with it.
 	reserved bool
-	written  []workload.Secret // the secrets that this agent process last wrote to the files
+	// holdsUser does the same for the uid that may read the copy's package.
+	holdsUser bool
+	written   []workload.Secret // the secrets that this agent process last wrote to the files
 }
 
 // write brings the files in line with spec. A fast restart skips files that are known to be right.
 func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fastRestart bool) error {
 	d, ok := s.cfg.Driver.(workload.SecretsDriver)
 	switch {
-	case !ok || len(spec.Secrets) == 0 && !s.reserved:
+	case !ok || len(spec.Secrets) == 0 && !s.reserved && !s.holdsUser:
 		s.remove(ctx)
 		return nil
 	case fastRestart && workload.EqualSecrets(s.written, spec.Secrets):
 		return nil
 	}
+	if len(spec.Secrets) > 0 {
+		if err := s.cfg.SaveMasks(); err != nil { // a full disk must not keep a copy from starting
+			s.cfg.Logger.Warn("save the masks of secrets: the journal may get new values", "copy", s.id.String(), "error", err)
+		}
+	}
+
 	s.exist, s.written = true, nil
 	if err := d.SecretFiles().Write(ctx, spec); err != nil {
 		return err
@@ -120,11 +130,17 @@ func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fastRestart
 	return nil
 }
 
-// removeIfStopped removes the files once the copy has stopped or failed.
-func (s *secretFiles) removeIfStopped(ctx context.Context, state workload.State) {
-	if state == workload.StateStopped || state == workload.StateFailed {
-		s.remove(ctx)
+// reserveUser returns the copy's user, whose id no other app gets until remove is called. It also returns the in-memory
+// directory for files that hold secrets, which is "" if the driver has none.
+func (s *secretFiles) reserveUser(ctx context.Context, spec workload.Spec) (appfiles.FilesDir, appfiles.Owner, error) {
+	if d, ok := s.cfg.Driver.(workload.SecretsDriver); ok {
+		if keeper, ok := d.SecretFiles().(workload.SecretFilesDirReserver); ok {
+			s.exist = true
+			dir, uid, gid, err := keeper.ReserveFiles(ctx, spec)
+			return appfiles.FilesDir(dir), appfiles.Owner{UID: uid, GID: gid}, err
+		}
 	}
+	return "", appfiles.Owner{UID: os.Geteuid(), GID: os.Getegid()}, nil
 }
 
 // remove removes the files of a copy that does not run.
@@ -143,7 +159,7 @@ func (s *secretFiles) remove(ctx context.Context) {
 func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) map[workload.CopyID]bool {
 	d, ok := cfg.Driver.(workload.SecretsDriver)
 	if !ok {
-		return nil
+		return map[workload.CopyID]bool{}
 	}
 	runs, kept := map[workload.CopyID]bool{}, map[workload.CopyID]bool{}
 	for _, h := range running {

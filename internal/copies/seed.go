@@ -86,7 +86,7 @@ func (r *runner) seedVolume(ctx context.Context, s volumeSeed) (kept []string, e
 
 	if r.assignment.spec.Container == nil {
 		v.ForAll = shared // all users may write to a shared volume, since each app has its own user
-	} else if _, user, err := r.reserveSecretFilesDir(ctx); err != nil {
+	} else if _, user, err := r.secrets.reserveUser(ctx, r.assignment.spec); err != nil {
 		return nil, err
 	} else {
 		owner, mode := ownerAndMode(intent.File{Owner: s.owner, Mode: s.mode}, r.expectedWriterOfPath(declared.Path, user))

@@ -59,6 +59,9 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if err != nil {
 		return startFailed(err)
 	}
+	if err := r.openPackage(ctx); err != nil {
+		return startFailed(err)
+	}
 
 	r.dataWatch.beginWatching(&r.assignment, r.m.cfg.Volumes)
 

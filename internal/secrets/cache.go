@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
+	"github.com/ganglion-mesh/ganglion/internal/workload/masks"
 )
 
 // CacheConfig configures a Cache.
@@ -41,6 +42,9 @@ type Cache struct {
 	key  key
 	wake chan struct{} // cap 1: the wanted values have changed
 
+	savingMasks sync.Mutex                 // held while the masks are written; locked before mu
+	savedMasks  map[string]*masks.Redactor // the masks on the disk; guarded by savingMasks
+
 	mu        sync.Mutex
 	wanted    []state.SecretRef
 	values    map[state.SecretRef][]byte
@@ -48,7 +52,7 @@ type Cache struct {
 	unsaved   bool                         // there are changes in memory that have not been written to disk yet
 	byApp     map[string][]state.SecretRef // the wanted secrets, grouped by the app that declares them
 	specs     map[string]intent.App        // declarations of the apps in byApp
-	redactors map[string]*redactor         // masks that hide secret values in each app's output, by app
+	redactors map[string]*masks.Redactor   // masks that hide secret values in each app's output, by app
 	changed   chan struct{}
 }
 
@@ -70,7 +74,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 
 	c := &Cache{
 		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		values: map[state.SecretRef][]byte{}, lost: map[state.SecretRef]bool{}, redactors: map[string]*redactor{},
+		values: map[state.SecretRef][]byte{}, lost: map[state.SecretRef]bool{}, redactors: map[string]*masks.Redactor{},
 	}
 
 	var file cacheFile
@@ -216,13 +220,13 @@ func (c *Cache) storeFetched(got []peerapi.SecretValue) {
 
 func (c *Cache) save() error {
 	c.mu.Lock()
-	values, masks, unsaved := maps.Clone(c.values), maps.Clone(c.redactors), c.unsaved
+	values, unsaved := maps.Clone(c.values), c.unsaved
 	c.unsaved = false
 	c.mu.Unlock()
 	if !unsaved {
 		return nil
 	}
-	err := errors.Join(c.writeRedactors(masks), c.writeValues(values))
+	err := errors.Join(c.SaveMasks(), c.writeValues(values))
 	if err != nil {
 		c.mu.Lock()
 		c.unsaved = true
@@ -243,13 +247,9 @@ func (c *Cache) writeValues(values map[state.SecretRef][]byte) error {
 		}
 		file.Values = append(file.Values, cachedValue{ref, sealed})
 	}
-	return writeCacheFile(c.cfg.Path, file)
-}
-
-func writeCacheFile[T cacheFile | redactorsFile](path string, file T) error {
 	b, err := durable.Marshal(fileFormat, file)
 	if err != nil {
 		return err
 	}
-	return durable.Replace(path, b, 0o600)
+	return durable.Replace(c.cfg.Path, b, 0o600)
 }

@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"crypto/rand"
 	"maps"
 	"slices"
 	"strings"
@@ -10,18 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
+	"github.com/ganglion-mesh/ganglion/internal/workload/masks"
 )
-
-// redactorsFile is the on-disk form of the data for redacting secrets from logs. It has an entry for each app that has copies or
-// logs on this host.
-type redactorsFile struct {
-	Apps map[string]storedRedactor `json:"apps"`
-}
-
-type storedRedactor struct {
-	Salt  []byte        `json:"salt"`
-	Lines []fingerprint `json:"lines"`
-}
 
 // Redact masks in text every secret value that the app has had on this host. It does not mask the values of other apps,
 // because a mask would reveal a correct guess.
@@ -29,20 +18,18 @@ func (c *Cache) Redact(app, text string) string {
 	c.mu.Lock()
 	m := c.redactors[app]
 	c.mu.Unlock()
-	if m == nil {
-		return text
-	}
-	return m.redact(text)
+	return m.Redact(text)
 }
 
 // loadRedactors reads the stored fingerprints with which secrets are redacted from logs. It skips the apps whose logs have been
 // deleted.
 func (c *Cache) loadRedactors() error {
-	var file redactorsFile
-	err := durable.ReadOrQuarantine(c.cfg.MasksPath, fileFormat, &file, c.cfg.Logger, "logs shows former values of secrets that copies have printed")
-	for app, m := range file.Apps {
+	var file masks.File
+	err := durable.ReadOrQuarantine(c.cfg.MasksPath, masks.FileFormat, &file, c.cfg.Logger, "logs shows former values of secrets that copies have printed")
+	c.savedMasks = file.Redactors()
+	for app, m := range c.savedMasks {
 		if c.cfg.HasOutput(app) {
-			c.redactors[app] = newRedactor(m.Salt, m.Lines)
+			c.redactors[app] = m
 		}
 	}
 	c.unsaved = c.unsaved || len(c.redactors) < len(file.Apps)
@@ -65,16 +52,16 @@ func (c *Cache) updateRedactors() {
 	for app, refs := range c.byApp {
 		m := c.redactors[app]
 		if m == nil {
-			m = newRedactor([]byte(rand.Text()), nil)
+			m = masks.New()
 		}
-		var current []fingerprint
+		var current []masks.Fingerprint
 		declared := publicDeclarationText(c.specs[app])
 		for _, ref := range refs {
 			if value := c.values[ref]; !strings.Contains(declared, string(value)) {
-				current = append(current, fingerprints(m.salt, ref.Name, value)...)
+				current = append(current, m.Fingerprints(ref.Name, value)...)
 			}
 		}
-		if next := m.withCurrentSecrets(current); next != m {
+		if next := m.WithCurrentSecrets(current); next != m {
 			c.redactors[app], c.unsaved = next, true
 		}
 	}
@@ -98,13 +85,24 @@ func publicDeclarationText(app intent.App) string {
 	return strings.Join(texts, "\x00")
 }
 
-func (c *Cache) writeRedactors(redactors map[string]*redactor) error {
-	if len(redactors) == 0 {
-		return removeDurably(c.cfg.MasksPath)
+// SaveMasks writes the masks to the disk if they have changed. Run does that too, but a new copy may start before it.
+func (c *Cache) SaveMasks() error {
+	c.savingMasks.Lock()
+	defer c.savingMasks.Unlock()
+	c.mu.Lock()
+	redactors := maps.Clone(c.redactors)
+	c.mu.Unlock()
+
+	var err error
+	switch {
+	case maps.Equal(redactors, c.savedMasks):
+	case len(redactors) == 0:
+		err = removeDurably(c.cfg.MasksPath)
+	default:
+		err = masks.Write(c.cfg.MasksPath, redactors)
 	}
-	file := redactorsFile{Apps: map[string]storedRedactor{}}
-	for app, m := range redactors {
-		file.Apps[app] = storedRedactor{m.salt, m.lines}
+	if err == nil {
+		c.savedMasks = redactors
 	}
-	return writeCacheFile(c.cfg.MasksPath, file)
+	return err
 }

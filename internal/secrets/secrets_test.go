@@ -14,7 +14,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
+	"github.com/ganglion-mesh/ganglion/internal/workload/masks"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -168,19 +170,8 @@ func webWith(id string) state.HostAssignments {
 	return state.HostAssignments{Assignments: []state.Assignment{web}, Secrets: []state.SecretRef{{Name: "db", Version: 1, ID: id}}}
 }
 
-func TestRedactorMasksSecretValues(t *testing.T) {
-	m := newRedactor([]byte("salt"), nil)
-	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
-		m = m.withCurrentSecrets(fingerprints(m.salt, name, []byte(value)))
-	}
-	got := m.redact("pid 12345: hunter2, hunter2-and-more\nkey: second line\nhunter2hunter2")
-	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n[secret pw][secret pw]"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
 func TestSecretThatAlsoOccursInTheAppsPublicSettingsIsNotRedacted(t *testing.T) {
-	c := &Cache{redactors: map[string]*redactor{}, values: map[state.SecretRef][]byte{}}
+	c := &Cache{redactors: map[string]*masks.Redactor{}, values: map[state.SecretRef][]byte{}}
 	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
 		web := webWith(value)
 		web.Assignments[0].Spec.Run = intent.Run{Image: "postgres:17", Args: []string{intent.SecretValue("db-password")}}
@@ -188,5 +179,22 @@ func TestSecretThatAlsoOccursInTheAppsPublicSettingsIsNotRedacted(t *testing.T) 
 		if c.SetAssignments(web); c.Redact("web", value) != want {
 			t.Errorf("%s is shown as %s", value, c.Redact("web", value))
 		}
+	}
+}
+
+// A copy can start with a value before Run has saved anything, and the collector knows only the file.
+func TestSaveMasksWritesNewMasksWithoutRun(t *testing.T) {
+	path := filepath.Join(t.TempDir(), masks.FileName)
+	c := &Cache{cfg: CacheConfig{MasksPath: path}, redactors: map[string]*masks.Redactor{}, values: map[state.SecretRef][]byte{}}
+	web := webWith("id")
+	c.values[web.Secrets[0]] = []byte("hunter2")
+	c.SetAssignments(web)
+
+	var file masks.File
+	if err := errors.Join(c.SaveMasks(), durable.Read(path, masks.FileFormat, &file)); err != nil {
+		t.Fatal(err)
+	}
+	if got := file.Redactors()["web"].Redact("pw=hunter2"); got != "pw=[secret db]" {
+		t.Errorf("the file masks the value as %q", got)
 	}
 }

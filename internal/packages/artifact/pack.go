@@ -190,7 +190,8 @@ func (l *LocalPackage) Close() error {
 }
 
 // packDir writes a directory as a tar that depends only on its content: the entries are sorted, have no times or owners,
-// and their modes say only whether they are executable.
+// and their modes say only whether they are executable. It leaves out .git at the top, which holds the history and
+// often a login.
 func packDir(ctx context.Context, w io.Writer, dir string) error {
 	tw := tar.NewWriter(w)
 	entries := 0
@@ -204,6 +205,11 @@ func packDir(ctx context.Context, w io.Writer, dir string) error {
 		name, err := filepath.Rel(dir, path)
 		if err != nil || name == "." {
 			return err
+		}
+		if name == ".git" && d.IsDir() {
+			return fs.SkipDir
+		} else if name == ".git" { // a worktree has a file
+			return nil
 		}
 		entries++
 		return packEntry(ctx, tw, path, filepath.ToSlash(name), d)

@@ -147,3 +147,27 @@ func TestLocalFilesArePreparedAsPackages(t *testing.T) {
 		t.Errorf("left: %v", left)
 	}
 }
+
+func TestPackageOfADirectoryLeavesOutGit(t *testing.T) {
+	digestWith := func(names ...string) Digest {
+		dir := t.TempDir()
+		for _, name := range append(names, "run") {
+			path := filepath.Join(dir, name)
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("x"), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l, err := PackPath(t.Context(), dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		return l.Digest
+	}
+	plain := digestWith()
+	for name, leftOut := range map[string]bool{".git/config": true, ".git": true, ".gitignore": false, ".env": false} {
+		if same := digestWith(name) == plain; same != leftOut {
+			t.Errorf("%s is left out: %t, want %t", name, same, leftOut)
+		}
+	}
+}

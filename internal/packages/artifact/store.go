@@ -17,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
-// The directories and files of a store. Copies may traverse the store and dirTrees to reach their unpacked package; the
-// rest is private to the agent.
+// The directories and files of a store. Copies may traverse the store and dirTrees to reach the unpacked package that
+// they have a Grant for; the rest is private to the agent.
 const (
 	dirPackages = "packages" // complete packages, named by hex digest; HEX.meta has the chunk hashes and name
 	dirParts    = "parts"    // packages that are being fetched
@@ -70,6 +70,9 @@ type Store struct {
 	mu         sync.Mutex
 	entries    index
 	useCounter uint64 // counts uses of packages, to order them by last use
+
+	grantsMu sync.Mutex         // held while the permissions of an unpacked package change; locked after mu
+	grants   map[string][]Grant // by holder
 }
 
 // index has an entry for each package of a store.
@@ -87,7 +90,12 @@ type entry struct {
 type meta struct {
 	Chunks
 	Name string `json:"name,omitempty"`
+
+	PushedBy []string `json:"pushed_by,omitempty"` // the last maxPushers values of PutOptions.By
 }
+
+// maxPushers is how many of its pushers a package remembers. A forgotten one has to push again.
+const maxPushers = 32
 
 // treeMeta is the content of the metadata file next to an unpacked package. Unpacked files are not flushed at once,
 // because that would delay the copies and everything else on the disk. Until FlushUnpackedFiles has flushed them, they are valid
@@ -112,6 +120,8 @@ type Info struct {
 	Size     int64  // size of the packed package in bytes; 0 if only its unpacked files are left
 	Unpacked int64  // total size of the package's unpacked files, in bytes
 	Used     uint64 // orders packages by last use; higher is more recent
+
+	PushedBy []string // those who have shown that they have the content; see PutOptions.By
 }
 
 // Open opens the store and removes the unfinished work that a crash has left.
@@ -119,7 +129,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, freeUpSpace: cfg.MakeRoom}, entries: index{}}
+	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, freeUpSpace: cfg.MakeRoom}, entries: index{}, grants: map[string][]Grant{}}
 	s.Images = &Images{store: s}
 	s.parts = &partialFetchStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
@@ -206,7 +216,7 @@ func (s *Store) List() []Info {
 }
 
 func (e *entry) info(d Digest) Info {
-	i := Info{Digest: d, Name: e.meta.Name, Used: e.used}
+	i := Info{Digest: d, Name: e.meta.Name, Used: e.used, PushedBy: e.meta.PushedBy}
 	if e.hasPackage {
 		i.Size = e.meta.Size
 	}
@@ -239,6 +249,7 @@ type PutOptions struct {
 	Want Digest // the expected digest; other content is refused. Empty accepts any
 	Name string // display name of the package
 	Size int64  // expected bytes, so that a lack of space shows before the transfer; 0: unknown
+	By   string // id of the sender, if it is to be remembered
 }
 
 // Put stores a package and returns its digest. It is durable when Put returns, and
@@ -273,7 +284,11 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	if opt.Want != "" && d != opt.Want {
 		return "", fmt.Errorf("store package %s: %w: got %s", opt.Want.Short(), ErrCorrupt, d.Short())
 	}
-	return d, s.commit(f, d, meta{Chunks: chunks, Name: cleanName(opt.Name)})
+	m := meta{Chunks: chunks, Name: cleanName(opt.Name)}
+	if opt.By != "" {
+		m.PushedBy = []string{opt.By}
+	}
+	return d, s.commit(f, d, m)
 }
 
 // receive copies r to f and sum. It hashes one block while it reads and writes the next. It also starts each block's
@@ -309,6 +324,8 @@ func (s *Store) commit(f *os.File, d Digest, m meta) error {
 	defer s.mu.Unlock()
 	if e := s.entries[d]; e != nil && e.hasPackage {
 		m.Name = firstNonEmpty(m.Name, e.meta.Name)
+		others := slices.DeleteFunc(slices.Clone(e.meta.PushedBy), func(id string) bool { return slices.Contains(m.PushedBy, id) })
+		m.PushedBy = append(m.PushedBy, others[:min(len(others), maxPushers-len(m.PushedBy))]...)
 	}
 	err := s.disk.writeJSON(s.disk.path(dirPackages, d.hex()+metaSuffix), m)
 	if err == nil {

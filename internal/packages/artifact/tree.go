@@ -16,8 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// The modes of unpacked files: read-only to everybody, executable or not. The agent's user owns the files, so that
-// copies, which run as other users, cannot change the files they share.
+// The modes of unpacked files: read-only to whoever may enter the package (see modeClosed), executable or not. The
+// agent's user owns the files, so that copies, which run as other users, cannot change the files they share.
 const (
 	modeDir  fs.FileMode = 0o555
 	modeFile fs.FileMode = 0o444

@@ -280,7 +280,7 @@ func (s *Store) hasTree(d Digest, name string) bool {
 }
 
 // Unpack unpacks a stored package, unless that is already done, and returns its directory. The directory is read-only, is
-// shared by all copies that run from it, and appears only when it is complete. A package that is not an archive becomes a
+// shared by all copies that have a Grant for it, and appears only when it is complete. A package that is not an archive becomes a
 // single file, named by the last argument. That name may be empty if the package is known to be an archive.
 //
 // ErrRefused means that the package's content breaks a rule or a limit. ErrCorrupt means that the stored package was
@@ -315,10 +315,13 @@ func (s *Store) Unpack(ctx context.Context, d Digest, singleFileName string) (st
 		names = names[:1]
 	}
 	dir = s.disk.path(dirTrees, names[len(names)-1])
-	if err := s.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: t.bytes, Files: len(t.names)}, modeDir); err != nil {
+	if err := s.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: t.bytes, Files: len(t.names)}, modeClosed); err != nil {
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
-	return dir, nil
+
+	s.grantsMu.Lock()
+	defer s.grantsMu.Unlock()
+	return dir, s.applyGrants(names[len(names)-1]) // there are grants already if the directory was deleted under a copy
 }
 
 func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest, singleFileName string) (*tree, error) {

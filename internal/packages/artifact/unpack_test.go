@@ -50,7 +50,7 @@ func TestUnpackOfEveryFormat(t *testing.T) {
 				t.Errorf("got %q, want %q", got, expect)
 			}
 			harmless(t, dir)
-			for file, mode := range map[string]os.FileMode{"bin/web": 0o555, "conf/a.txt": 0o444, "bin": 0o555, ".": 0o555} {
+			for file, mode := range map[string]os.FileMode{"bin/web": 0o555, "conf/a.txt": 0o444, "bin": 0o555, ".": 0o500} {
 				if info, err := os.Stat(filepath.Join(dir, file)); err != nil || info.Mode().Perm() != mode {
 					t.Errorf("%s: %v, %v", file, info.Mode(), err)
 				}

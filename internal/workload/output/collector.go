@@ -88,6 +88,9 @@ func (c *collector) open() (err error) {
 	if c.root, err = os.OpenRoot(c.cfg.Dir); err != nil {
 		return err
 	}
+	if c.journal.masks.dataDir, err = os.OpenRoot(filepath.Dir(c.cfg.Dir)); err != nil {
+		return err
+	}
 	if c.control, err = openReadEnd(unix.AT_FDCWD, filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
 		return fmt.Errorf("open %s: %w", controlPipe, err)
 	}
@@ -113,8 +116,10 @@ func (c *collector) close() {
 	c.journal.wait()
 	unix.Close(c.epollFD)
 	unix.Close(c.control)
-	if c.root != nil {
-		c.root.Close()
+	for _, root := range []*os.Root{c.root, c.journal.masks.dataDir} {
+		if root != nil {
+			root.Close()
+		}
 	}
 }
 

@@ -146,6 +146,8 @@ func (b journalBatch) send() {
 
 // journalQueue sends batches on a goroutine of its own, so that a slow journald holds up no copy.
 type journalQueue struct {
+	masks journalMasks
+
 	mu      sync.Mutex
 	batches []journalBatch
 	bytes   int
@@ -174,9 +176,10 @@ func (q *journalQueue) run() {
 		b := q.batches[0]
 		q.batches = q.batches[1:]
 		q.mu.Unlock()
-		b.send()
+		size := b.bytes()
+		q.masks.redact(b).send()
 		q.mu.Lock()
-		q.bytes -= b.bytes()
+		q.bytes -= size
 	}
 	close(q.idle)
 	q.batches, q.idle = nil, nil

@@ -43,7 +43,7 @@ const rewatchBelowBytes = 1 << 20
 
 // Config says where output is kept and how much of it.
 type Config struct {
-	Dir      string        // made with mode 0700 if it does not exist
+	Dir      string        // made with mode 0700 if it does not exist; its parent has masks.FileName
 	MaxBytes int64         // size at which a file rotates; default 10 MiB
 	Keep     int           // files per stream, including the one being written; at least 2, default 3
 	Interval time.Duration // time between two checks of the file sizes; default 1s

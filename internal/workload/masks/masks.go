@@ -1,7 +1,10 @@
-package secrets
+// Package masks hides the values of secrets in the output of copies. The agent uses it for logs and events, and the
+// collector for the journal.
+package masks
 
 import (
 	"bytes"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -17,24 +20,27 @@ const (
 	maxFormer = 1024
 )
 
-// fingerprint recognises one line of a secret value without containing it. Output is masked line by line.
-type fingerprint struct {
+// Fingerprint recognises one line of a secret value without containing it. Output is masked line by line.
+type Fingerprint struct {
 	Name   string `json:"name"` // name of the secret, shown in place of the redacted text
 	Length int    `json:"length"`
 	Bucket byte   `json:"bucket"`
 	Sum    uint64 `json:"sum"`
 }
 
-// redactor hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
-type redactor struct {
+// Redactor hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
+type Redactor struct {
 	salt    []byte
-	lines   []fingerprint      // fingerprints of the lines to mask, oldest first
-	buckets [256][]fingerprint // indexed by bucketOf; longest first, so a value that starts with another is masked whole
+	lines   []Fingerprint      // fingerprints of the lines to mask, oldest first
+	buckets [256][]Fingerprint // indexed by bucketOf; longest first, so a value that starts with another is masked whole
 }
 
-func newRedactor(salt []byte, lines []fingerprint) *redactor {
-	m := &redactor{salt: salt, lines: lines}
-	for _, f := range slices.SortedStableFunc(slices.Values(lines), func(a, b fingerprint) int { return b.Length - a.Length }) {
+// New returns a Redactor that hides nothing yet.
+func New() *Redactor { return newRedactor([]byte(rand.Text()), nil) }
+
+func newRedactor(salt []byte, lines []Fingerprint) *Redactor {
+	m := &Redactor{salt: salt, lines: lines}
+	for _, f := range slices.SortedStableFunc(slices.Values(lines), func(a, b Fingerprint) int { return b.Length - a.Length }) {
 		if f.Length >= minMasked {
 			m.buckets[f.Bucket] = append(m.buckets[f.Bucket], f)
 		}
@@ -55,30 +61,35 @@ func saltedHash(salt []byte, line string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
+// Fingerprints returns the fingerprints of a value's lines. They are valid for r and its successors.
+func (r *Redactor) Fingerprints(name string, value []byte) (list []Fingerprint) {
 	for raw := range bytes.Lines(value) {
 		if line := string(bytes.TrimSpace(raw)); len(line) >= minMasked {
-			list = append(list, fingerprint{name, len(line), bucketOf(line), saltedHash(salt, line)})
+			list = append(list, Fingerprint{name, len(line), bucketOf(line), saltedHash(r.salt, line)})
 		}
 	}
 	return list
 }
 
-// withCurrentSecrets returns a redactor that hides the app's current secrets, given by their fingerprints. It still
+// WithCurrentSecrets returns a redactor that hides the app's current secrets, given by their fingerprints. It still
 // hides earlier values too, up to the limit maxFormer. If nothing changes, it returns the receiver.
-func (r *redactor) withCurrentSecrets(current []fingerprint) *redactor {
-	isCurrent := make(map[fingerprint]bool, len(current))
+func (r *Redactor) WithCurrentSecrets(current []Fingerprint) *Redactor {
+	isCurrent := make(map[Fingerprint]bool, len(current))
 	for _, f := range current {
 		isCurrent[f] = true
 	}
-	former := slices.DeleteFunc(slices.Clone(r.lines), func(f fingerprint) bool { return isCurrent[f] })
+	former := slices.DeleteFunc(slices.Clone(r.lines), func(f Fingerprint) bool { return isCurrent[f] })
 	if lines := append(former[max(0, len(former)-maxFormer):], current...); len(current) > 0 && !slices.Equal(lines, r.lines) {
 		return newRedactor(r.salt, lines)
 	}
 	return r
 }
 
-func (r *redactor) redact(text string) string {
+// Redact returns text with each secret replaced by its name. A nil Redactor hides nothing.
+func (r *Redactor) Redact(text string) string {
+	if r == nil {
+		return text
+	}
 	var out strings.Builder
 	out.Grow(len(text))
 	for line := range strings.Lines(text) {
@@ -94,7 +105,7 @@ func (r *redactor) redact(text string) string {
 }
 
 // match returns the fingerprint of the secret line with which text begins, if there is one.
-func (r *redactor) match(text string) (fingerprint, bool) {
+func (r *Redactor) match(text string) (Fingerprint, bool) {
 	length, sum := 0, uint64(0)
 	for _, f := range r.buckets[bucketOf(text)] {
 		if f.Length > len(text) {
@@ -107,5 +118,5 @@ func (r *redactor) match(text string) (fingerprint, bool) {
 			return f, true
 		}
 	}
-	return fingerprint{}, false
+	return Fingerprint{}, false
 }
