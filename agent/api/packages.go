@@ -37,4 +37,6 @@ type LocalArtifact struct {
 	Size     int64  `json:"size"`     // bytes of the package; 0 if only the unpacked files are left
 	Unpacked int64  `json:"unpacked"` // bytes of the unpacked files
 	Pinned   bool   `json:"pinned"`   // a copy, or an app version in the history, needs the package
+	// PushedBy lists the ids of the tokens for some apps that have sent the content to this host.
+	PushedBy []string `json:"pushed_by,omitempty"`
 }

@@ -22,6 +22,9 @@ func (ctl *Control) apply(ctx context.Context, tx *transaction, req api.ApplyReq
 		return api.ApplyResponse{}, err
 	}
 	admitted, err := ctl.admitApply(ctx, tx, st, req)
+	if err == nil { // a plan skips this check, because it pushes nothing
+		err = ctl.checkPackagesOfApps(ctx, st, tx.caller, admitted.put.Intents.Apps)
+	}
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}

@@ -71,13 +71,21 @@ func (ctl *Control) commitImageName(ctx context.Context, tx *transaction, verb s
 	if n.Owner, err = tx.caller.CheckImageName(st, verb, n.Name); err != nil {
 		return err
 	}
+	if n.Digest != "" {
+		if err := ctl.checkPackageAccess(ctx, st, tx.caller.Operator, n.Packages()); err != nil {
+			return err
+		}
+	}
 	_, err = tx.commit(ctx, state.Command{NameImage: &n})
 	return err
 }
 
 // getImage returns the description of an image, and fetches it from another host if necessary.
-func (ctl *Control) getImage(ctx context.Context, _ *transaction, digest string) (api.ImageContent, error) {
+func (ctl *Control) getImage(ctx context.Context, tx *transaction, digest string) (api.ImageContent, error) {
 	d, err := parseDigest(digest)
+	if err == nil {
+		err = ctl.checkMayReadPackage(ctx, tx.caller, d)
+	}
 	if err != nil {
 		return api.ImageContent{}, err
 	}
@@ -100,8 +108,11 @@ func (ctl *Control) fetchImage(ctx context.Context, d artifact.Digest) (image.Im
 }
 
 // checkImage refuses an image that no host could unpack, and apps that could not start from it.
-func (ctl *Control) checkImage(ctx context.Context, _ *transaction, req Named[api.ImageCheck]) (api.ImageChecked, error) {
+func (ctl *Control) checkImage(ctx context.Context, tx *transaction, req Named[api.ImageCheck]) (api.ImageChecked, error) {
 	d, err := parseDigest(req.Name)
+	if err == nil {
+		err = ctl.checkMayReadPackage(ctx, tx.caller, d)
+	}
 	if err != nil {
 		return api.ImageChecked{}, err
 	}

@@ -137,6 +137,9 @@ func (ctl *Control) putProgram(ctx context.Context, tx *transaction, req Named[a
 	if id, ok := tx.caller.Token(); ok {
 		spec.Token, spec.Rights = id, tx.caller.TokenRights(st)
 	}
+	if err := ctl.checkPackageAccess(ctx, st, tx.caller.Operator, spec.Packages()); err != nil {
+		return api.ApplyResponse{}, err
+	}
 
 	return tx.change(ctx, state.Command{PutProgram: &state.PutProgram{Spec: spec, Adopt: req.Body.Adopt}})
 }
@@ -175,6 +178,9 @@ func (ctl *Control) AdmitProgramChange(ctx context.Context, st *state.State, p s
 	}
 	tx := ctl.begin(caller)
 	admitted, err := ctl.admitProgramOutput(ctx, tx, st, p.Set, put.Intents)
+	if err == nil {
+		err = ctl.checkPackagesOfApps(ctx, st, caller, put.Intents.Apps)
+	}
 	if err != nil {
 		return state.Command{}, err
 	}

@@ -57,7 +57,7 @@ type Upload struct {
 }
 
 // putPackage receives a package. The package becomes visible only if it matches its digest.
-func (ctl *Control) putPackage(ctx context.Context, _ *transaction, req Upload) (api.ArtifactSpread, error) {
+func (ctl *Control) putPackage(ctx context.Context, tx *transaction, req Upload) (api.ArtifactSpread, error) {
 	d, err := parseDigest(req.Digest)
 	if err != nil {
 		return api.ArtifactSpread{}, err
@@ -68,8 +68,12 @@ func (ctl *Control) putPackage(ctx context.Context, _ *transaction, req Upload) 
 	}
 	defer release()
 
+	options := artifact.PutOptions{Want: d, Name: req.Name, Size: req.Size}
+	if tx.caller.Rights().Scoped() {
+		options.By = tx.caller.Operator.ID
+	}
 	ctl.cfg.Packages.MarkRecentlyPushed(d)
-	if _, err = ctl.cfg.Artifacts.Put(ctx, req.Content, artifact.PutOptions{Want: d, Name: req.Name, Size: req.Size}); err != nil {
+	if _, err = ctl.cfg.Artifacts.Put(ctx, req.Content, options); err != nil {
 		ctl.log.Debug("take package", "error", err)
 	}
 	return api.ArtifactSpread{Digest: string(d), Hosts: []string{ctl.self.Name}}, artifactError(err)
@@ -87,6 +91,9 @@ func (d Download) target() string { return d.Digest }
 func (ctl *Control) getPackage(ctx context.Context, tx *transaction, req Download) (None, error) {
 	d, err := parseDigest(req.Digest)
 	if err != nil {
+		return None{}, err
+	}
+	if err := ctl.checkMayReadPackage(ctx, tx.caller, d); err != nil {
 		return None{}, err
 	}
 	release, err := acquireSlot(ctx, ctl.reads, d)
@@ -145,6 +152,9 @@ func (ctl *Control) getPackageFiles(ctx context.Context, tx *transaction, q Pack
 	if !tx.caller.Rights().Allows(topology.CanWrite) && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
 		return nil, envFileDenied(d)
 	}
+	if err := ctl.checkMayReadPackage(ctx, tx.caller, d); err != nil {
+		return nil, err
+	}
 
 	if !ctl.cfg.Artifacts.Has(d) && !q.Local {
 		for host, list := range ctl.packagesByHost(ctx) {
@@ -194,6 +204,7 @@ func (ctl *Control) listLocalPackages(context.Context, *transaction, None) ([]ap
 	for _, i := range ctl.cfg.Artifacts.List() {
 		out = append(out, api.LocalArtifact{
 			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: ctl.cfg.Packages.Pinned(i.Digest),
+			PushedBy: i.PushedBy,
 		})
 	}
 	return out, nil

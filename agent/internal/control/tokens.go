@@ -229,6 +229,8 @@ const operatorWait = 10 * time.Second
 type OperatorQuery struct {
 	ID   string
 	Wait bool // first wait up to operatorWait for the token to expire or be revoked
+	// Package, if set, is a digest. The query is denied if the operator may not read that package.
+	Package string
 }
 
 // getOperator answers with the operator of a token, at the leader.
@@ -243,7 +245,11 @@ func (ctl *Control) getOperator(ctx context.Context, tx *transaction, q Operator
 	if err != nil {
 		return api.Operator{}, err
 	}
-	return rights.OperatorOfToken(st, q.ID, time.Now())
+	op, err := rights.OperatorOfToken(st, q.ID, time.Now())
+	if err == nil && q.Package != "" {
+		err = ctl.checkPackageAccess(ctx, st, op, []state.Package{{Artifact: q.Package}})
+	}
+	return op, err
 }
 
 // awaitTokenInvalid returns when a token has expired or was revoked, this host has stopped leading, or operatorWait has passed.

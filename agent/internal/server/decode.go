@@ -181,7 +181,7 @@ func endpointsQuery(in control.Input) (control.EndpointsQuery, error) {
 }
 
 func operatorQuery(in control.Input) (control.OperatorQuery, error) {
-	return control.OperatorQuery{ID: in.Param("id"), Wait: isSet(in, "wait")}, nil
+	return control.OperatorQuery{ID: in.Param("id"), Wait: isSet(in, "wait"), Package: in.Query.Get("package")}, nil
 }
 
 func packageFilesQuery(in control.Input) (control.PackageFilesQuery, error) {
