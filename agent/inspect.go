@@ -6,12 +6,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
-// inspect answers the leader's question whether this host can run some programs, and has files in some directories.
+// inspect answers the leader's question whether this host can run some programs, has files in some directories, and has
+// WireGuard.
 func (m *meshMember) inspect(req peerapi.InspectRequest) (answer peerapi.Inspection) {
 	switch seams := m.cfg.seams(); {
 	case seams.Inspect != nil:
@@ -20,6 +22,7 @@ func (m *meshMember) inspect(req peerapi.InspectRequest) (answer peerapi.Inspect
 		return answer
 	}
 
+	answer.LacksWireGuard = req.WireGuard && !link.HasWireGuard()
 	for _, needs := range req.Needs {
 		answer.Lacks = append(answer.Lacks, findLack(needs))
 	}

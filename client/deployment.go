@@ -67,11 +67,30 @@ func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*De
 			return !slices.ContainsFunc(d.Intents.Apps, func(app intent.App) bool { return app.Name == r.App })
 		})
 	}
-	if err := dep.resolveProject(ctx); err != nil {
+	if err = dep.resolveNetworks(ctx); err == nil {
+		err = dep.resolveProject(ctx)
+	}
+	if err != nil {
 		dep.Close()
 		return nil, err
 	}
 	return dep, nil
+}
+
+// resolveNetworks fills in the omitted networks as the leader would. The settings that images bring depend on them.
+func (dep *Deployment) resolveNetworks(ctx context.Context) error {
+	if !slices.ContainsFunc(dep.decl.Intents.Apps, func(app intent.App) bool { return app.Run.OmitsNetwork() }) {
+		return nil
+	}
+	mesh, err := dep.existingApps(ctx)
+	if err != nil {
+		return err
+	}
+	dep.images.listed = dep.deployed.Images
+	if dep.decl.Intents, err = dep.decl.Intents.WithNetworks(func(name string) intent.App { return mesh.specs[name] }); err != nil {
+		return api.Invalid(err)
+	}
+	return nil
 }
 
 // prepareOffline packs the local packages. The images are not resolved yet.

@@ -158,7 +158,7 @@ func (s *imageSet) applyImageDefaults(app intent.App, im *resolvedImage) (intent
 	}
 	app.Run.Digest, app.Run.Layers, app.Run.Pull = im.digest, im.image.Layers(), ""
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
-		if port := app.Ports[name].Static; !ownPorts && app.Run.HostNetwork() && s.mesh.Hosts > 0 && app.Copies() > s.mesh.Hosts {
+		if port := app.Ports[name].Static; !ownPorts && app.Run.Network == intent.NetworkHost && s.mesh.Hosts > 0 && app.Copies() > s.mesh.Hosts {
 			return app, fmt.Errorf("count: the image listens on the fixed port %d, so a host runs one copy, and the mesh has %d; "+
 				"write network = \"own\" in run, lower count, or declare a port and pass ${port.NAME} to the program", port, s.mesh.Hosts)
 		}

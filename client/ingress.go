@@ -27,14 +27,12 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 
 	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
-	var hosts []api.Host
-	defer func() { c.warnOfPubliclyExposedRoutes(apps, hosts) }()
 	defer c.showProgress("")
 
 	fault = errors.New("no ingress host is up (ganglion hosts)")
 	for {
 		if now, err := c.Hosts(ctx); err == nil {
-			hosts, fault = now, ingressFault(now, fault)
+			fault = ingressFault(now, fault)
 		}
 		if fault == nil && !slices.ContainsFunc(apps, awaitsCertificate) {
 			return apps, nil
@@ -46,18 +44,6 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 			apps = slices.DeleteFunc(all, func(now AppStatus) bool {
 				return !slices.ContainsFunc(apps, func(st AppStatus) bool { return st.App == now.App })
 			})
-		}
-	}
-}
-
-// warnOfPubliclyExposedRoutes warns, once per app, about a route that has a private name but accepts any client at a public address.
-func (c *Client) warnOfPubliclyExposedRoutes(apps []AppStatus, hosts []api.Host) {
-	at := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Public.IsValid() })
-	for _, st := range apps {
-		i := slices.IndexFunc(st.Routes, func(r topology.RouteStatus) bool { return r.Private() && r.Clients == "" && r.Redirect == "" })
-		if at >= 0 && i >= 0 {
-			c.notifyf(NoticeWarning, "%s also answers at %s, a public address of host %s, unless a firewall closes it; list your networks in clients of the route",
-				st.Routes[i].Route, hosts[at].Ingress.Public, hosts[at].Name)
 		}
 	}
 }

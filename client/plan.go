@@ -101,6 +101,9 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	defer dep.Close()
 
 	b.State = b.State.RaisedToFloor()
+	if dep.decl.Intents, err = dep.decl.Intents.WithNetworks(b.State.SpecOf); err != nil {
+		return Preview{}, api.Invalid(err)
+	}
 	dep.images.mesh = admit.ImagesOf(b.State, b.Seen)
 	if err := dep.images.resolveAll(ctx, &dep.decl.Intents); err != nil {
 		return Preview{}, err

@@ -136,7 +136,7 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 	}
 
 	if n := s.Network(); n != state.New().Network() {
-		if _, err := c.SetMesh(ctx, api.MeshSettings{CopyRange: n.Range, Link: n.Link, LinkPort: n.Port, LinkMTU: n.MTU}); err != nil {
+		if _, err := c.SetMesh(ctx, api.MeshSettings{CopyRange: n.Range, Link: n.Link, LinkPort: n.Port, LinkMTU: n.MTU, PrivateRanges: n.Private}); err != nil {
 			return err
 		}
 	}

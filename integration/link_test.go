@@ -34,9 +34,7 @@ func TestHostsCommandReportsTunnelFaults(t *testing.T) {
 	}
 	const arriving = "chain in { type filter hook prerouting priority -400; udp dport 7949 %s drop; };"
 	fault(fmt.Sprintf(arriving, "meta length > 1400"))
-	if link.HasWireGuard() {
-		h1.Must("mesh", "set", "link=vxlan")
-	}
+	h1.Must("mesh", "set", "link=vxlan")
 	file := h1.File("web.hcl", fmt.Sprintf("app \"web\" {\nrun {\nimage = %q\nnetwork = \"own\"\n}\nupdate { healthy_for = \"100ms\" }\n}", image))
 	if out, errs, code := h1.CLI("apply", file); code != 0 || !strings.Contains(errs, "run: ganglion mesh set link=wireguard") {
 		t.Fatalf("apply says:\n%s%s", out, errs)

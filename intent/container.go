@@ -41,9 +41,11 @@ var ipcSysctls = []string{
 // normalized returns r with each container setting in its canonical form. Defaults are left out, so that writing one
 // out does not change the app's version.
 func (r Run) normalized() Run {
-	clearDefault(&r.Network, NetworkHost)
+	if r.Image == "" && r.Build == nil {
+		clearDefault(&r.Network, NetworkHost)
+	}
 	switch {
-	case r.Image == "" || r.Privileged:
+	case r.Image == "" || r.Privileged || r.OmitsNetwork():
 	case r.HostNetwork():
 		clearDefault(&r.Seccomp, SeccompUnconfined)
 	default:

@@ -42,6 +42,11 @@ type FieldChange struct {
 	To   any    `json:"to"`
 }
 
+// onlySpellsHostNetwork reports whether the change is between the two stored forms of the host's network.
+func (c FieldChange) onlySpellsHostNetwork() bool {
+	return c.Path == "run.network" && (c.From == nil && c.To == NetworkHost || c.From == NetworkHost && c.To == nil)
+}
+
 // Diff lists the declarations that were added, changed or removed. Declarations are matched by kind and name. Defaults are
 // filled in on both sides first, so spelling out a default is not a change.
 func Diff(old, new Intents) []Change {
@@ -85,7 +90,7 @@ func diffDeclarationsByName[T any](kind string, old, new []T, nameOf func(T) str
 		case !inNew:
 			changes = append(changes, Change{OpRemove, kind, n, []FieldChange{}})
 		default:
-			if fields := diffFields(from, to); len(fields) > 0 {
+			if fields := slices.DeleteFunc(diffFields(from, to), FieldChange.onlySpellsHostNetwork); len(fields) > 0 {
 				changes = append(changes, Change{OpChange, kind, n, fields})
 			}
 		}

@@ -22,7 +22,7 @@ type Route struct {
 	// in PEM. The default is TLSMesh for a private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`
 
-	Clients  Clients `json:"clients,omitempty"`  // the only client addresses and networks that the route serves; others get 403
+	Clients  Clients `json:"clients,omitempty"`  // the only client addresses and networks that the route serves; others get 403. Default: "private" for a private name, and else all
 	Redirect string  `json:"redirect,omitempty"` // a DNS name to which each request is redirected
 	Sticky   bool    `json:"sticky,omitempty"`   // a cookie keeps a client with one copy
 }
@@ -180,7 +180,7 @@ func (r Route) check(f field, a App) {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
 
-	r.Clients.checkAllowedAddresses(f.at("clients"))
+	r.Clients.check(f.at("clients"))
 	if r.Redirect != "" {
 		f.at("redirect").failIf(checkDNSName(r.Redirect))
 		if r.Redirect == r.Name {

@@ -86,7 +86,8 @@ type Run struct {
 	PID          string   `json:"pid,omitempty" hcl:",image"`             // PID namespace, PIDOwn or PIDHost; default: own if the copy runs as root, has an init, or is not on the host's network
 	NoExpose     bool     `json:"no_expose,omitempty" hcl:"expose,image"` // an app takes the image's ports by default; in HCL, expose = false turns that off
 
-	// Network is NetworkHost (the default), NetworkOwn, NetworkNone, or "app:NAME" to share another app's network namespace.
+	// Network is NetworkOwn, NetworkHost, NetworkNone, or "app:NAME" to share another app's network namespace. The default is
+	// NetworkOwn for a new app, and else the network that the app has.
 	// A copy that is not on the host's network also gets the other namespaces and the seccomp profile of a Docker container.
 	Network  string            `json:"network,omitempty" hcl:",image"`
 	Hostname string            `json:"hostname,omitempty" hcl:",image"`    // may hold ${copy.n}; default APP-N, or the host's name for a copy on the host's network

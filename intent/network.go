@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,6 +30,59 @@ func (r Run) OwnNetwork() bool { return r.Network == NetworkOwn }
 
 // HostNetwork reports whether the copies use the network of their hosts.
 func (r Run) HostNetwork() bool { return r.Network == "" || r.Network == NetworkHost }
+
+// WithImplicitHostNetwork returns r with NetworkHost written as "". Versions and the assignments of hosts have that form,
+// so that writing the value out restarts no copy.
+func (r Run) WithImplicitHostNetwork() Run {
+	if r.Image != "" && r.HostNetwork() {
+		r.Network = NetworkHost
+		r = r.normalized()
+		r.Network = ""
+	}
+	return r
+}
+
+// OmitsNetwork reports whether r has an image and names no network. In a stored app that means the host's network.
+func (r Run) OmitsNetwork() bool { return r.Network == "" && (r.Image != "" || r.Build != nil) }
+
+// asNew returns the app as a mesh that does not know it would store it.
+func (a App) asNew() App {
+	if a.Run.OmitsNetwork() {
+		a.Run.Network = NetworkOwn
+	}
+	return a
+}
+
+// WithNetworks fills in each omitted network. An app keeps the network of its stored image, and otherwise gets NetworkOwn.
+// stored returns the zero App for an unknown name. The error lists the settings that do not fit a kept network.
+func (in Intents) WithNetworks(stored func(name string) App) (Intents, error) {
+	in.Apps = slices.Clone(in.Apps)
+	var implicit []int
+	for i, a := range in.Apps {
+		if !a.Run.OmitsNetwork() {
+			continue
+		}
+		switch kept := stored(a.Name).Run; {
+		case kept.Image == "":
+			a.Run.Network = NetworkOwn
+		case kept.Network == "":
+			a.Run.Network, implicit = NetworkHost, append(implicit, i)
+		default:
+			a.Run.Network = kept.Network
+		}
+		in.Apps[i].Run = a.Run.normalized()
+	}
+	if implicit == nil {
+		return in, nil
+	}
+
+	// Validate reads an omitted network as NetworkOwn, so it must see these apps before their value is cleared again.
+	err := in.Validate()
+	for _, i := range implicit {
+		in.Apps[i].Run.Network = ""
+	}
+	return in, err
+}
 
 // Published returns the host address and port at which p is published. The IP address 0.0.0.0 means all addresses of a
 // host. The result is not valid if the port is not published.
@@ -120,6 +174,8 @@ func (a App) checkPortsAgainstNetwork(f field) {
 		case p.Publish == "" && p.Local:
 			f.key(name).at("local").fail("local is for a published port; add publish, or remove local")
 		case p.Publish == "":
+		case p.Clients != "":
+			f.key(name).at("clients").fail("a published port admits every client; remove clients, and publish at a private address, as in \"10.0.0.1:8080\"")
 		case a.Run.Image == "":
 			at.fail("publish is for an image with network = %q; this program listens on the host's network, so write static", NetworkOwn)
 		case a.Run.HostNetwork():

@@ -21,6 +21,9 @@ type Port struct {
 	Local    bool     `json:"local,omitempty"`                  // only hosts that run a copy answer on the published port, so copies see the client's address
 	Peers    bool     `json:"peers,omitempty"`                  // each copy also has an address of its own with this port, which works before the copy is ready
 	Of       string   `json:"of,omitempty"`                     // Of names another port of the app, to which this port forwards. Only the copies that pass a check get the connections, so a check must name this port in selects.
+	// Clients lists the addresses and networks that may connect to a port on the host's network, besides the mesh's hosts.
+	// The default is "private" for a dynamic port, and all for a static one. The clients of the port's routes narrow that default.
+	Clients Clients `json:"clients,omitempty"`
 }
 
 // TCP reports whether the port takes TCP connections.
@@ -52,16 +55,17 @@ func normalizePorts(ports map[string]Port) map[string]Port {
 		clearDefault(&p.Protocol, ProtocolTCP)
 		clearDefault(&p.Count, 1)
 		p.Publish = cmp.Or(HostPortOf(p.Published()), p.Publish)
+		p.Clients = p.Clients.normalized()
 	})
 }
 
-// WithPortsOf returns the app with its ports replaced by those of the given version. Port.Service, Port.Scrape and the
-// publishing settings are not versioned, so they keep their current values. However, unless both versions use NetworkOwn,
+// WithPortsOf returns the app with its ports replaced by those of the given version. Port.Service, Port.Scrape, Port.Clients
+// and the publishing settings are not versioned, so they keep their current values. However, unless both versions use NetworkOwn,
 // the publishing settings and the networks come from the given version too. Routes are adjusted to the new ports.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if current, ok := a.Ports[name]; ok {
-			p.Service, p.Scrape = current.Service, current.Scrape
+			p.Service, p.Scrape, p.Clients = current.Service, current.Scrape, current.Clients
 			if a.Run.OwnNetwork() && made.Run.OwnNetwork() {
 				if p.Publish, p.Count, p.Local = current.Publish, current.Count, current.Local; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
 					p.Count = 0
@@ -70,6 +74,9 @@ func (a App) WithPortsOf(made App) App {
 		}
 		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // a port that is UDP-only or reaches only some copies cannot be scraped
 			p.Scrape = ""
+		}
+		if p.Publish != "" || p.Of != "" {
+			p.Clients = ""
 		}
 	})
 
@@ -125,6 +132,7 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 			at.at("protocol").checkOneOf(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
 		}
 		checkScrape(at.at("scrape"), p)
+		p.Clients.check(at.at("clients"))
 
 		for _, other := range names[:i] {
 			switch o := ports[other]; {

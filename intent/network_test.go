@@ -15,7 +15,7 @@ func published(at HostPort) App {
 }
 
 func TestContainerFieldsAreValidated(t *testing.T) {
-	own := Run{Network: NetworkOwn}
+	own, host := Run{Network: NetworkOwn}, Run{Network: NetworkHost}
 	sysctl := func(network, name, value string) App {
 		return container(Run{Network: network, Sysctls: map[string]string{name: value}}, nil)
 	}
@@ -45,12 +45,12 @@ func TestContainerFieldsAreValidated(t *testing.T) {
 		{"is not a port from 1 to 65535", published("65536")},
 		{"is not a port from 1 to 65535", published("localhost:80")},
 		{"is no address of a host", published("224.0.0.251:5353")},
-		{`add network = "own" to run`, container(Run{}, map[string]Port{"http": {Publish: "80"}})},
+		{`add network = "own" to run`, container(host, map[string]Port{"http": {Publish: "80"}})},
 		{"nothing reaches a copy", container(Run{Network: NetworkNone}, map[string]Port{"http": {}})},
 		{`port "a" is published at 80 already`, container(own, map[string]Port{"a": {Publish: "80"}, "b": {Publish: "127.0.0.1:80"}})},
 		{"", container(own, map[string]Port{"a": {Publish: "10.0.0.1:80"}, "b": {Publish: "127.0.0.1:80"}, "c": {Publish: "80", Protocol: ProtocolUDP}})},
 		{"", ports(own, Port{Static: 80, Publish: "80"}, Port{Static: 80, Publish: "8080"})},
-		{`80 is the port "a" already`, ports(Run{}, Port{Static: 80}, Port{Static: 80})},
+		{`80 is the port "a" already`, ports(host, Port{Static: 80}, Port{Static: 80})},
 		{"", ports(own, Port{Static: 49152, Publish: "49152", Count: 16384}, Port{Publish: "49151"})},
 		{"published at 100-109 already", ports(own, Port{Static: 1, Publish: "100", Count: 10}, Port{Publish: "109"})},
 		{"would end above 65535", ports(own, Port{Static: 65535, Publish: "1", Count: 2}, Port{})},
@@ -62,7 +62,7 @@ func TestContainerFieldsAreValidated(t *testing.T) {
 		{"", joined(own, "Back_end.1", "db.example.org", "A_b")},
 		{"is not a name", joined(own, "a b")},
 		{"is not a name", joined(own, "a", "db\n10.0.0.1 other")},
-		{`for an image with network = "own"`, joined(Run{}, "a")},
+		{`for an image with network = "own"`, joined(host, "a")},
 		{"", container(Run{ExtraHosts: map[string]string{"host.docker.internal": HostGateway, "six": "::1"}}, nil)},
 		{"is not an IP address", container(Run{ExtraHosts: map[string]string{"a": "fe80::1%\nx"}}, nil)},
 		{"", container(Run{Network: NetworkOwn, DNS: []string{"127.0.0.1", "2001:db8::53"}}, nil)},

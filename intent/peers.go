@@ -119,8 +119,8 @@ func (a App) checkForwardingPort(f field, name string) {
 		f.at("of").fail("%s is not a port that the app listens on: %s", syntax.Quote(p.Of), syntax.AllowedValuesHint(p.Of, sortedKeys(listens)))
 	case p.Static != 0:
 		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", syntax.Quote(p.Of), p.Static)
-	case p.Peers || p.Scrape != "":
-		f.at("of").fail("peers and scrape belong to port %s", syntax.Quote(p.Of))
+	case p.Peers || p.Scrape != "" || p.Clients != "":
+		f.at("of").fail("peers, scrape and clients belong to port %s", syntax.Quote(p.Of))
 	case p.TCP() && !base.TCP() || p.UDP() && !base.UDP():
 		f.at("protocol").fail("port %s has another protocol; write the same in both", syntax.Quote(p.Of))
 	case !slices.Contains(a.SelectedPorts(), name):

@@ -75,7 +75,7 @@ func (in Intents) problems() []locatedProblem {
 
 	seen, deps := make(map[string]bool), dependencyChecker{declared: make(map[string]App, len(in.Apps))}
 	for _, a := range in.Apps {
-		deps.declared[a.Name] = a
+		deps.declared[a.Name] = a.asNew()
 	}
 	for i, a := range in.Apps {
 		problems := a.problems()

@@ -12,7 +12,7 @@ import (
 func (a App) check(f field) {
 	f.at("name").failIf(syntax.CheckName(a.Name))
 	a.checkScalingMode(f)
-	a = a.WithDefaults()
+	a = a.asNew().WithDefaults()
 
 	a.Run.check(f.at("run"), a.Ports)
 	a.Run.checkBuild(f.at("run"))

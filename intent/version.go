@@ -11,14 +11,15 @@ import (
 // in. Two apps with equal versions can take over each other's copies without a restart.
 //
 // The hash leaves out the fields count, place, update, stop, disconnect, after and no_backup. It also leaves out the restart limits,
-// reflexes, routes, a job's timeout, same_on_all_hosts of mounts, and the service numbers, scrape paths and publishing of
-// ports. Changing any of these restarts nothing.
+// reflexes, routes, a job's timeout, same_on_all_hosts of mounts, and the service numbers, scrape paths, clients and publishing
+// of ports. Changing any of these restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
 	a = a.WithDefaults()
+	a.Run = a.Run.WithImplicitHostNetwork()
 	a.Run.Timeout, a.Run.Pull = 0, ""
-	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, ""; p.unpublish() })
+	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape, p.Clients = 0, "", ""; p.unpublish() })
 
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.

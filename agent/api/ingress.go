@@ -1,15 +1,11 @@
 package api
 
-import "net/netip"
-
 // IngressReport is the state of the ingress on one host.
 type IngressReport struct {
 	Ready bool `json:"ready"` // the ingress accepts connections
 	// Why describes the ingress's current problem, if any. A ready ingress can have one too, such as a failure to replace
 	// its process.
 	Why string `json:"why,omitempty"`
-	// Public is an address of the host that the internet may reach, if it has one.
-	Public netip.Addr `json:"public,omitzero"`
 }
 
 // Starts reports whether the ingress is still starting: it is not ready, and has had no error yet.

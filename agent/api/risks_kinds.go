@@ -13,11 +13,11 @@ const (
 	RiskUnsetVariable   RiskKind = "unset-variable"
 	RiskBackupEnds      RiskKind = "backup-ends"
 	RiskShorterKeep     RiskKind = "shorter-keep"
+	RiskPlainLink       RiskKind = "plain-link"
 
 	RiskSecretRollout RiskKind = "secret-rollout"
 	RiskBackupSetup   RiskKind = "backup-setup"
 	RiskUnguarded     RiskKind = "unguarded"
-	RiskPlainLink     RiskKind = "plain-link"
 	RiskClusterSize   RiskKind = "cluster-size"
 	RiskUnknownPlace  RiskKind = "unknown-place"
 	RiskHostSetting   RiskKind = "host-setting"
@@ -55,16 +55,16 @@ var riskRules = []RiskRule{
 	{Kind: RiskUnsetVariable, Refuses: true, Summary: "A deployed Compose service would lose the value of a variable that is not set now."},
 	{Kind: RiskBackupEnds, Refuses: true, list: backupWarningsOf, Summary: "An app would lose its backup or its mirror, or a target its `mesh` block."},
 	{Kind: RiskShorterKeep, Refuses: true, list: backupWarningsOf, Summary: "A shorter `keep` would remove backups for good."},
+	{
+		Kind: RiskPlainLink, Refuses: true, list: func(r *ApplyResponse) *[]string { return &r.LinkWarnings },
+		Summary: "A kernel lacks WireGuard, so traffic of the apps between hosts would not be encrypted. Accepting it sets `link=vxlan`.",
+	},
 
 	{Kind: RiskSecretRollout, Summary: "An app with data gets the value that an earlier command has stored for its secret."},
 	{Kind: RiskBackupSetup, list: backupWarningsOf, Summary: "A backup needs a step outside the mesh, such as saving its password, or cannot be proved."},
 	{
 		Kind: RiskUnguarded, list: func(r *ApplyResponse) *[]string { return &r.Unguarded },
 		Summary: "The last `notify` or the last backup target of the mesh is deleted.",
-	},
-	{
-		Kind: RiskPlainLink, list: func(r *ApplyResponse) *[]string { return &r.LinkWarnings },
-		Summary: "Traffic of the apps between hosts is not encrypted, or may not be.",
 	},
 	{
 		Kind: RiskClusterSize, list: func(r *ApplyResponse) *[]string { return &r.UpdateWarnings },

@@ -43,6 +43,8 @@ type Mesh struct {
 	LinkPort  int    `json:"link_port,omitempty"`  // UDP port of the tunnel between hosts, such as 7949
 	LinkMTU   int    `json:"link_mtu,omitempty"`   // MTU of the tunnel between hosts, such as 1420
 
+	PrivateRanges string `json:"private_ranges,omitempty"` // more networks that count as private, separated by commas, or "none"
+
 	topology.Boundaries
 
 	// Live has the status of each user program that generates declarations, such as an autoscaler. The fields
@@ -99,6 +101,8 @@ type MeshSettings struct {
 	Link      string `json:"link,omitempty"`       // tunnel between hosts: "wireguard" or "vxlan"
 	LinkPort  int    `json:"link_port,omitempty"`  // UDP port of the tunnel between hosts
 	LinkMTU   int    `json:"link_mtu,omitempty"`   // MTU of the tunnel between hosts, from 576 to 1420
+
+	PrivateRanges string `json:"private_ranges,omitempty"` // more networks that count as private, separated by commas, or "none"
 
 	topology.Boundaries
 }

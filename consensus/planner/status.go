@@ -42,6 +42,8 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 
 		st := &list[len(list)-1]
 		st.Set, st.ServiceName, st.Created, st.NewMountHome = a.Set, a.Spec.Service, a.Created, a.newMountHome()
+		st.KeptOpen = view.state.KeptOpenOf(a.App)
+		st.KeptHostNetwork = a.Spec.Run.OmitsNetwork() && a.Spec.Service == "" // a Compose service has asked for that network
 		st.Orphans, st.WithoutBackup = orphans[st.App], withoutBackup[st.App]
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
 			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
@@ -220,7 +222,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		}
 	}
 
-	cs.Network = a.Versions[cs.Version].Run.Network
+	cs.Network = a.Versions[cs.Version].Run.WithImplicitHostNetwork().Network
 	SetOwnAddr(&cs, c.obs.Addr)
 	switch {
 	case !c.host.obs.Alive:

@@ -66,6 +66,6 @@ func (c *copyPlan) becomesHealthyWithin(d time.Duration) bool {
 // and the ports are unchanged, and no port is local.
 func (c *copyPlan) newVersionCanTakeTraffic() bool {
 	old, next := c.app.Versions[c.Version], c.app.Spec
-	return old.Run.Network == next.Run.Network &&
+	return (old.Run.Network == next.Run.Network || old.Run.HostNetwork() && next.Run.HostNetwork()) &&
 		maps.EqualFunc(old.Ports, next.Ports, func(oldPort, newPort intent.Port) bool { return oldPort == newPort && !newPort.Local })
 }

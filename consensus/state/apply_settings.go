@@ -35,10 +35,11 @@ func (ed *settingsEditor) raiseMeshLevel(c RaiseFeatureLevel) *topology.Rejected
 			ed.tx.markAllHostsChanged() // hosts learn the mesh level from their assignments
 		}
 		reachesWriterLevel := ed.state.level < WriterLevel && c.Level >= WriterLevel
+		before := *ed.state
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
 			if reachesWriterLevel {
-				ed.tx.setApp(a.withoutStoredRollback().withKeptWorkers(ed.state))
+				ed.tx.setApp(before.appAtWriterLevel(a))
 			}
 			ed.tx.updatePlacedCount(a.Spec.Name)
 		}

@@ -40,6 +40,8 @@ type Assignment struct {
 	MayMigrate bool `json:"may_migrate,omitempty"`
 	// Guard is zero below mesh level WriterLevel.
 	Guard DataGuard `json:"guard,omitzero"`
+	// PortClients has intent.App.PortClients for each port at which the host must restrict the clients.
+	PortClients map[string][]intent.Clients `json:"port_clients,omitempty"`
 }
 
 // HostAssignments is the part of the state that one host needs. Index is the log index at which that part last changed.
@@ -70,6 +72,8 @@ type HostAssignments struct {
 	ImageRootOff bool `json:"image_root_off,omitempty"` // whether containers are forbidden to run as root
 
 	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // whether hosts are forbidden to cordon themselves
+
+	PrivateRanges string `json:"private_ranges,omitempty"` // the setting private_ranges; see PrivateRangesWith
 
 	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // one-off commands that the host is to run, sorted by ID
 	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // proofs of backups that the host is to run, sorted by ID
@@ -112,6 +116,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
 	out.Leases, out.ImageRootOff, out.SelfCordonOff = builder.heldLeases(), s.images.RootOff, s.selfCordonOff
+	out.PrivateRanges = s.network.Private
 
 	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
@@ -119,7 +124,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		assignment.Borrowed, assignment.MayMigrate = s.volumesOwnedByOtherCopies(assignment), s.level >= LineageLevel && app.MayRunDataMigration(*p)
 		assignment.Surge = p.Surge && s.level >= WriterLevel
 		if s.level >= WriterLevel {
-			assignment.Guard = app.dataGuardFor(p.Version)
+			assignment.Guard, assignment.PortClients = app.dataGuardFor(p.Version), app.portClientsFor(assignment.Spec)
 		}
 		out.Assignments = append(out.Assignments, assignment)
 	}
@@ -290,7 +295,7 @@ func (a App) assignmentFor(p Placement) Assignment {
 // assignments. The one exception is a count of 1, because a host must know when it has the only copy.
 func (a App) specForHost(version string) intent.App {
 	spec := a.specAtVersion(version)
-	spec.Place = intent.Place{}
+	spec.Place, spec.Run = intent.Place{}, spec.Run.WithImplicitHostNetwork()
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil
 	}

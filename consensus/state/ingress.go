@@ -112,7 +112,7 @@ func (h hostAssignmentBuilder) ingressConfig() *IngressOrder {
 		return nil
 	}
 	set := h.state.certificates
-	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.servedSecretsByDNSName(), Thumbprint: set.account.Public}
+	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routesToServe(), Certificates: set.servedSecretsByDNSName(), Thumbprint: set.account.Public}
 }
 
 func (h hostAssignmentBuilder) runsIngress() bool {
@@ -148,11 +148,7 @@ func (ingress *Ingress) spec() *intent.Ingress {
 func (s *State) findRoutes() (list []AppRoute) {
 	for e := range radix.Values(s.apps) {
 		for _, r := range e.Spec.Routes {
-			route := AppRoute{App: e.Spec.Name, Route: r}
-			if r.Clients != "" {
-				route.Port, route.GuardedPort = "", r.Port
-			}
-			list = append(list, route)
+			list = append(list, AppRoute{App: e.Spec.Name, Route: r})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b AppRoute) int { return a.Compare(b.Route) })

@@ -52,6 +52,10 @@ var features = []Feature{
 		"state.App.KeepsWorkers", "state.PutIntents.Exposes", "state.EnrolHost.Exposes",
 	}},
 	{Level: WriterLevel, Name: "a token with --unconfined", Fields: []string{"state.TokenTerms.Unconfined"}},
+	{Level: WriterLevel, Name: "clients of a port", Fields: []string{"intent.Port.Clients"}, onHosts: true},
+	{Level: WriterLevel, Name: `"private" in clients of a route`, form: formOf(func(r intent.Route) bool { return r.Clients.HasPrivate() })},
+	{Level: WriterLevel, Name: "private_ranges", Fields: []string{"state.NetworkSettings.Private"}},
+	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }
 

@@ -60,6 +60,8 @@ type App struct {
 	MountHomeKnown bool `json:"mount_home_known,omitempty"`
 	// KeepsWorkers is set if workers could get the app's secrets or volumes below WriterLevel, and so still may.
 	KeepsWorkers bool `json:"keeps_workers,omitempty"`
+	// KeptOpen is set when the mesh rises to WriterLevel, and only shrinks after that.
+	KeptOpen topology.KeptOpen `json:"kept_open,omitzero"`
 	// Proofs holds the results of proofs, sorted by copy number. They stay when a copy moves to another
 	// host.
 	Proofs []Proof `json:"proofs,omitempty"`

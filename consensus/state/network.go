@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
@@ -38,13 +39,14 @@ type NetworkSettings struct {
 	Link  string `json:"link,omitempty"`  // kind of tunnel between hosts; empty until the mesh needs one
 	Port  int    `json:"port,omitempty"`  // the link_port setting: the tunnel's UDP port
 	MTU   int    `json:"mtu,omitempty"`   // the link_mtu setting: the upper limit for the tunnel's MTU on every host
+
+	Private string `json:"private,omitempty"` // the private_ranges setting: more networks that count as private, or NoPrivateRanges
 }
 
 // SetNetwork changes settings of the network, or the public keys of hosts.
 type SetNetwork struct {
 	Settings NetworkSettings `json:"settings,omitzero"`
-	// First is the tunnel type, WireGuard or VXLAN, that the leader picks as a default. It is ignored if a tunnel type has
-	// already been set.
+	// First is the tunnel type for a mesh that has none yet. It is ignored otherwise.
 	First string             `json:"first,omitempty"`
 	Keys  []HostWireGuardKey `json:"keys,omitempty"`
 }
@@ -85,7 +87,7 @@ func (a App) hasOwnNetwork() bool {
 }
 
 func (n NetworkSettings) withFallback(o NetworkSettings) NetworkSettings {
-	return NetworkSettings{cmp.Or(n.Range, o.Range), cmp.Or(n.Link, o.Link), cmp.Or(n.Port, o.Port), cmp.Or(n.MTU, o.MTU)}
+	return NetworkSettings{cmp.Or(n.Range, o.Range), cmp.Or(n.Link, o.Link), cmp.Or(n.Port, o.Port), cmp.Or(n.MTU, o.MTU), cmp.Or(n.Private, o.Private)}
 }
 
 // Prefix returns the address range of the copies, parsed as a netip.Prefix.
@@ -117,7 +119,7 @@ func (n NetworkSettings) Check() error {
 	case n.MTU != 0 && (n.MTU < MinLinkMTU || n.MTU > MaxLinkMTU):
 		return fmt.Errorf("set link_mtu to %d: want %d to %d", n.MTU, MinLinkMTU, MaxLinkMTU)
 	}
-	return nil
+	return checkPrivateRanges(n.Private)
 }
 
 // ValidLinkKey reports whether key is a WireGuard key in canonical base64.
@@ -147,7 +149,11 @@ func (ed *networkEditor) set(c SetNetwork) *topology.Rejected {
 		ed.tx.queueSettingChangeEvent(SettingLink, old.Link, next.Link)
 		ed.tx.queueSettingChangeEvent(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
 		ed.tx.queueSettingChangeEvent(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
+		ed.tx.queueSettingChangeEvent(SettingPrivateRanges, cmp.Or(old.Private, NoPrivateRanges), cmp.Or(next.Private, NoPrivateRanges))
 		ed.state.network, ed.tx.changed = stored, true
+		if next.Private != old.Private {
+			ed.tx.markAllHostsChanged()
+		}
 	}
 
 	for _, k := range c.Keys {
@@ -290,4 +296,10 @@ func (m *quorumRecoveryMerger) adoptNetwork(survivors []Survivor) {
 			s.hosts, s.lastAssignedSubnet = insert(s.hosts, h.Name, &e), max(s.lastAssignedSubnet, e.Block)
 		}
 	}
+}
+
+// SpecOf returns the declaration of an app, or the zero App. It serves intent.Intents.WithNetworks.
+func (s *State) SpecOf(name string) intent.App {
+	a, _ := s.App(name)
+	return a.Spec
 }

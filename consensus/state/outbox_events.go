@@ -21,10 +21,11 @@ const (
 	SettingWorkers       = "workers"
 	SettingConfinedReach = "confined_reach"
 
-	SettingCopyRange = "copy_range"
-	SettingLink      = "link"
-	SettingLinkPort  = "link_port"
-	SettingLinkMTU   = "link_mtu"
+	SettingCopyRange     = "copy_range"
+	SettingLink          = "link"
+	SettingLinkPort      = "link_port"
+	SettingLinkMTU       = "link_mtu"
+	SettingPrivateRanges = "private_ranges"
 )
 
 const (

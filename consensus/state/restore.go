@@ -77,7 +77,9 @@ func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Res
 	for i := range r.Apps {
 		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
 		r.Apps[i].Loaded = topology.LoadResult{}
-		r.Apps[i].KeepsWorkers = r.Apps[i].KeepsWorkers && present.level >= WriterLevel // a lower level implies it
+		if present.level < WriterLevel { // that level implies both
+			r.Apps[i].KeepsWorkers, r.Apps[i].KeptOpen = false, topology.KeptOpen{}
+		}
 	}
 	return r
 }
@@ -271,7 +273,7 @@ func (ed *restorer) restoreDeleted(saved App) *topology.Rejected {
 	next := current.App
 	next.Created = saved.Created             // it is the same app: hosts may have its data still
 	next.Homes = withoutHolders(saved.Homes) // the mirrors were given up when the app was deleted
-	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
+	next.Stopped, next.StoppedCopies, next.KeptOpen = saved.Stopped, saved.StoppedCopies, saved.KeptOpen
 	if ed.state.level >= BatchLevel { // retention and restores need to know which backups have passed and failed
 		next.Proofs, next.FailedBackups, next.Overwritten = slices.Clone(saved.Proofs), saved.FailedBackups, saved.Overwritten
 		for i := range next.Proofs {

@@ -24,7 +24,13 @@ func emptiedLists() map[string][]Command {
 		{EnrolHost: &EnrolHost{Name: "last", ID: "id-last"}},
 		{RecordLabels: &RecordLabels{Hosts: []HostLabels{{Host: "last", ID: "id-last", Labels: map[string]string{}}}}},
 	}
+	withPort := func(p intent.Port) Command {
+		app := web
+		app.Ports = map[string]intent.Port{"http": p}
+		return Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}}}
+	}
 	return map[string][]Command{
+		"state.App.KeptOpen":      {withPort(intent.Port{}), {SetLevel: &RaiseFeatureLevel{Level: WriterLevel}}, withPort(intent.Port{Clients: intent.ClientsPrivate})},
 		"state.Host.Labels":       noLabels,
 		"state.HostLabels.Labels": noLabels,
 		"state.stateSnapshot.Images": {

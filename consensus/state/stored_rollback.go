@@ -11,12 +11,14 @@ import (
 // A mesh below WriterLevel stores on_failure = "rollback" for an app that declares none, and so does not know whether a user
 // has asked for it. The value is therefore cleared when the app leaves that level, by an upgrade or a restore.
 
-// withStoredRollback fills in on_failure below WriterLevel, so that an unchanged app stays equal to the stored one.
+// withStoredRollback fills in on_failure below WriterLevel, so that an unchanged app stays equal to the stored one. It also
+// clears network = "host", which a leader of release 0.6 would pass on to hosts as a change.
 func (s *State) withStoredRollback(in intent.Intents) intent.Intents {
 	if s.level < WriterLevel {
 		in.Apps = slices.Clone(in.Apps)
 		for i := range in.Apps {
 			in.Apps[i].Update.OnFailure = cmp.Or(in.Apps[i].Update.OnFailure, intent.OnFailureRollback)
+			in.Apps[i].Run = in.Apps[i].Run.WithImplicitHostNetwork()
 		}
 	}
 	return in
@@ -37,11 +39,17 @@ func (a App) withoutStoredRollback() App {
 	return a
 }
 
+// appAtWriterLevel returns an app of a mesh below WriterLevel in the form of that level, in which it keeps what it had.
+func (s *State) appAtWriterLevel(a App) App {
+	a.KeptOpen = s.KeptOpenOf(a)
+	return a.withoutStoredRollback().withKeptWorkers(s)
+}
+
 // appsToRestore returns the apps as a Restore carries them.
 func (s *State) appsToRestore() []App {
 	apps := s.Apps()
 	for i := 0; s.level < WriterLevel && i < len(apps); i++ {
-		apps[i] = apps[i].withoutStoredRollback().withKeptWorkers(s)
+		apps[i] = s.appAtWriterLevel(apps[i])
 	}
 	return apps
 }

@@ -75,6 +75,9 @@ func (t *txn) rememberRequest(kind, id string) {
 
 func (t *txn) setApp(a App) {
 	old, _ := t.state.apps.Get([]byte(a.Spec.Name))
+	if old != nil && !old.KeptOpen.IsZero() {
+		a.KeptOpen = old.keptOpenAfter(a.Spec)
+	}
 	t.state.apps = insert(t.state.apps, a.Spec.Name, newAppEntry(a, old))
 	t.changedApps[a.Spec.Name] = true
 	t.changed = true

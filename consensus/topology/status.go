@@ -113,6 +113,10 @@ type AppStatus struct {
 	NewMountHome string `json:"new_mount_home,omitempty"`
 	// ExposedTo is a worker that may get the app's secrets or volumes, in an app that was declared before it had to allow that.
 	ExposedTo string `json:"exposed_to,omitempty"`
+	// KeptOpen lists the ports and routes that admit every client, because they were declared before private was the default.
+	KeptOpen KeptOpen `json:"kept_open,omitzero"`
+	// KeptHostNetwork is set if the app's image is on the host's network, because that was the default when it was declared.
+	KeptHostNetwork bool `json:"kept_host_network,omitempty"`
 	// WithoutBackup lists the app's volumes and written directories of hosts that the backups of its project leave out.
 	WithoutBackup []string `json:"without_backup,omitempty"`
 	// Undeclared lists large data outside of volumes, which nothing protects.
@@ -402,3 +406,12 @@ type RunStatus struct {
 	Why     string     `json:"why,omitempty"`
 	Index   uint64     `json:"index,omitempty"` // log index at which the run began, which is later than that of its request
 }
+
+// KeptOpen names ports and routes of an app.
+type KeptOpen struct {
+	Ports  []string `json:"ports,omitempty"`
+	Routes []string `json:"routes,omitempty"` // each with its name and path
+}
+
+// IsZero reports whether o names nothing.
+func (o KeptOpen) IsZero() bool { return len(o.Ports)+len(o.Routes) == 0 }

@@ -129,6 +129,7 @@ func (f *fleet) addHost(prefix string, opt nspawn.Options) *host {
 // form makes one mesh of the installed agents, and waits until three vote.
 func (f *fleet) form() {
 	join := strings.Fields(joinCommand.FindString(f.ganglion("init")))
+	rig.AllowPlainLink(f.ganglion)
 	for _, h := range f.hosts[1:] {
 		h.must(join...)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
 const (
@@ -47,6 +48,7 @@ func TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker(t *testing.T) {
 		h.must("sh", "-ec", "dpkg --force-confold --install /tmp/ganglion.deb </dev/null")
 	}
 	voter.must("ganglion", "init")
+	rig.AllowPlainLink(func(args ...string) string { return voter.must(append([]string{"ganglion"}, args...)...) })
 	worker.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create", "--role", "worker"))
 	voter.hostsAlive(2)
 

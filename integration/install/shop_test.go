@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
@@ -91,6 +92,7 @@ func (s *shop) form() {
 	}
 	s.admin = s.hosts[0]
 	join := strings.Fields(joinCommand.FindString(s.ganglion("init")))
+	rig.AllowPlainLink(s.ganglion)
 	for _, h := range s.hosts[1:] {
 		h.must(join...)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/imagelife"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
 // TestImagesRunThroughTheirLifecycleWithTheSystemdDriver takes container images through their life with the systemd driver. Both agents have
@@ -59,6 +60,7 @@ func startPair(t *testing.T) (leader, worker agent) {
 	leader.enableUnit("10.88.0.1", "--driver process")
 	worker.enableUnit("10.88.0.2", "--driver systemd")
 	leader.must("ganglion", "init")
+	rig.AllowPlainLink(func(args ...string) string { return leader.must(append([]string{"ganglion"}, args...)...) })
 	worker.must("ganglion", "join", "10.88.0.1", "--token", leader.must("ganglion", "token", "create"))
 	return leader, worker
 }

@@ -32,12 +32,14 @@ func TestCopiesInNetworkNamespacesAreReachableUnderSystemd(t *testing.T) {
 		hosts, machines[i].Name = append(hosts, a), a.Name
 	}
 	h1 := hosts[0]
-	h1.must("ganglion", "init")
+	ganglion := func(args ...string) string { return h1.must(append([]string{"ganglion"}, args...)...) }
+	ganglion("init")
+	rig.AllowPlainLink(ganglion)
 	hosts[1].must("ganglion", "join", lan[0].Addr, "--token", h1.must("ganglion", "token", "create"))
 	h1.CopyIn(t, image, "/root/static.tar", 0o644)
 	mesh := paths.Mesh{
 		H1: machines[0], H2: machines[1], LAN: machines[2], Image: "/root/static.tar",
-		Ganglion: func(args ...string) string { return h1.must(append([]string{"ganglion"}, args...)...) },
+		Ganglion: ganglion,
 		File: func(name, content string) string {
 			if err := os.WriteFile(h1.Path("/root/"+name), []byte(content), 0o644); err != nil {
 				t.Fatal(err)

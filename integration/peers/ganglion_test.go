@@ -46,6 +46,7 @@ func (g ganglion) deb() string {
 
 func (g ganglion) join() {
 	token := g.via.sh("ganglion init >/dev/null; ganglion token create")
+	rig.AllowPlainLink(func(args ...string) string { return g.via.sh("ganglion %s", strings.Join(args, " ")) })
 	for _, h := range g.hosts[1:] {
 		h.sh("ganglion join %s --token %s", g.via.link.Addr, token)
 	}

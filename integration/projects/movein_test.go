@@ -62,6 +62,7 @@ func bootEngineHosts(t *testing.T, n int) (hosts []engineHost) {
 		hosts = append(hosts, h)
 	}
 	join := regexp.MustCompile(`ganglion join \S+ --token \S+`).FindString(hosts[0].sh("ganglion init", ""))
+	rig.AllowPlainLink(func(args ...string) string { return hosts[0].sh("ganglion "+strings.Join(args, " "), "") })
 	for _, h := range hosts[1:] {
 		h.sh(join, "")
 	}

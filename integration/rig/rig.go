@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/network/link"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/statustext"
@@ -202,12 +203,23 @@ func (r *Rig) Start(flags ...string) {
 	first := r.Hosts[0]
 	first.StartAgent(flags...)
 	first.Must("init", "--name", "test")
+	if len(r.Hosts) > 1 && first.Binary == r.bin { // earlier releases fall back by themselves
+		AllowPlainLink(first.Must)
+	}
 	token := r.Token()
 	for _, h := range r.Hosts[1:] {
 		h.StartAgent(flags...)
 		h.Must("join", first.Addr, "--token", token)
 	}
 	r.AwaitHosts(len(r.Hosts))
+}
+
+// AllowPlainLink does what the user of a kernel without WireGuard must do before copies with their own network run on several
+// hosts. ganglion runs the command in the mesh.
+func AllowPlainLink(ganglion func(args ...string) string) {
+	if !link.HasWireGuard() {
+		ganglion("mesh", "set", "link=vxlan")
+	}
 }
 
 // Token makes a join token through the first host.

@@ -40,6 +40,7 @@ func (d *deployment) start() {
 		h.Flags = append(h.Flags, "--allow-host-blocks", "--labels", strings.Join(labels, ","))
 		if h.StartAgent(); i == 0 {
 			h.Must("init", "--name", "test")
+			rig.AllowPlainLink(h.Must)
 		} else {
 			h.Must("join", d.hosts[0].Addr, "--token", r.Token())
 		}

@@ -84,18 +84,28 @@ var hooks = hookTable(
 		b.decodeStrings("hosts", &in.Hosts)
 		b.refuseEmpty("hosts", len(in.Hosts) == 0, "name a host, or leave it out for every host")
 	}, nil),
-	newAttributeHook("clients", func(b *block, r *intent.Route) {
-		var list []string
-		b.decodeStrings("clients", &list)
-		r.Clients = intent.Clients(strings.Join(list, " "))
-		b.refuseEmpty("clients", r.Clients == "", "name a network, or leave it out to allow all clients")
-	}, func(s blockWriter, r intent.Route) { s.writeList("clients", strings.Fields(string(r.Clients))) }),
+	newAttributeHook("clients", func(b *block, r *intent.Route) { r.Clients = b.decodeClients() },
+		func(s blockWriter, r intent.Route) { s.writeClients(r.Clients) }),
+	newAttributeHook("clients", func(b *block, p *intent.Port) { p.Clients = b.decodeClients() },
+		func(s blockWriter, p intent.Port) { s.writeClients(p.Clients) }),
 	newAttributeHook("body", func(b *block, n *intent.Notify) {
 		b.checkPlaceholder = syntax.CheckNotifyPlaceholder
 		b.decodeString("body", &n.Body)
 		b.checkPlaceholder = nil
 	}, nil),
 )
+
+func (b *block) decodeClients() intent.Clients {
+	var list []string
+	b.decodeStrings("clients", &list)
+	clients := intent.Clients(strings.Join(list, " "))
+	b.refuseEmpty("clients", clients == "", "name a network, or leave it out")
+	return clients
+}
+
+func (s blockWriter) writeClients(clients intent.Clients) {
+	s.writeList("clients", strings.Fields(string(clients)))
+}
 
 func (b *block) refuseEmpty(name string, empty bool, advice string) {
 	if empty && !b.hasFailed() {

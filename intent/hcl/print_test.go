@@ -156,8 +156,9 @@ app "web" {
     protocol = "udp"
   }
   port "http" {
-    static = 8080
-    scrape = "/metrics"
+    static  = 8080
+    scrape  = "/metrics"
+    clients = ["private", "203.0.113.7"]
   }
   route "*.example.org" {
     path     = "/api"

@@ -22,6 +22,15 @@ func CheckIntents(in intent.Intents) (intent.Intents, error) {
 	return in.Normalize(), nil
 }
 
+// CheckIntentsIn is CheckIntents for an apply to a mesh, whose apps decide about omitted networks.
+func CheckIntentsIn(st *state.State, in intent.Intents) (intent.Intents, error) {
+	in, err := in.WithNetworks(st.SpecOf)
+	if err != nil {
+		return in, api.Invalid(err)
+	}
+	return CheckIntents(in)
+}
+
 // CheckStored validates the apps and host blocks of a whole mesh. It takes each by itself, because many applies have declared
 // them: they may exceed the limits of one apply, and an app may refer to a port that another app has lost since.
 func CheckStored(apps []intent.App, hosts []intent.Host) error {

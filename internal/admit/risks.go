@@ -37,7 +37,7 @@ func Risks(st *state.State, obs state.Observations, put state.PutIntents) []api.
 	return slices.Concat(risks, meshBackupRisks(in, st),
 		api.NewRisks(api.RiskUnknownPlace, "", append(unknown, UnknownPlaces(in, st)...)...),
 		api.NewRisks(api.RiskBackupSetup, "", BackupWarnings(in, st, obs)...),
-		api.NewRisks(api.RiskPlainLink, "", LinkWarnings(in, st)...),
+		chosenLinkRisks(in, st),
 		api.NewRisks(api.RiskClusterSize, "", planner.MemberWarnings(st, in)...),
 		api.NewRisks(api.RiskUnguarded, "", state.WarnIfAlertsOrBackupsEnd(st, changes)...))
 }

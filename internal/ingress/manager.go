@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/netip"
 	"os"
 	"reflect"
 	"slices"
@@ -88,7 +87,6 @@ type Manager struct {
 type reportedIngressState struct {
 	wanted, ready, runs bool
 	fault               string
-	public              netip.Addr
 	slot                int // which of the two ingress processes, 0 or 1, is accepting connections
 }
 
@@ -215,9 +213,6 @@ func (m *Manager) reconcileIfAssigned() bool {
 	}
 
 	state := reportedIngressState{wanted: true, runs: true}
-	if m.cfg.Bind == "" {
-		state.public = m.state().publicAddrToReport(assigned.Routes, publicAddr)
-	}
 	if known {
 		state.fault = m.reconcileProxyProcesses(assigned, portConflict(portsOf(assigned), a.Assignments, view))
 	}
@@ -365,9 +360,9 @@ func (m *Manager) Changed() <-chan struct{} {
 func (m *Manager) Report() *api.IngressReport {
 	switch s := m.state(); {
 	case s.ready:
-		return &api.IngressReport{Ready: true, Why: s.fault, Public: s.public}
+		return &api.IngressReport{Ready: true, Why: s.fault}
 	case s.wanted:
-		return &api.IngressReport{Why: cmp.Or(s.fault, api.IngressStarts), Public: s.public}
+		return &api.IngressReport{Why: cmp.Or(s.fault, api.IngressStarts)}
 	}
 	return nil
 }

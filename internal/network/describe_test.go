@@ -47,10 +47,11 @@ func fillFields(t *testing.T, v reflect.Value) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fillFields(t, v.Index(0))
 	case v.Kind() == reflect.Map:
-		item := reflect.New(v.Type().Elem()).Elem()
+		key, item := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		fillFields(t, key)
 		fillFields(t, item)
 		v.Set(reflect.MakeMap(v.Type()))
-		v.SetMapIndex(reflect.ValueOf("x"), item)
+		v.SetMapIndex(key, item)
 	case v.Kind() == reflect.Struct:
 		for _, field := range v.Fields() {
 			if field.CanSet() {

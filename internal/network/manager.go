@@ -80,6 +80,7 @@ type Manager struct {
 	namePublisher *namePublisher
 	portChecker   *portChecker
 	paths         *connectivityMonitor
+	sourcesAt     time.Time // when Run last looked up the sources of this host
 }
 
 // New returns a Manager. If the mode and privileges allow nftables, it takes the lock that keeps other agents from using
@@ -200,9 +201,11 @@ func (m *Manager) reconcileServices() *servicesSnapshot {
 
 	s.table.Network = m.link.ensureNetwork(s, m.dataPlane.modeStatus().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)
+	assigned := m.cfg.Assignments.Current()
+	m.addAccess(before, s, assigned, running)
 	s.unreached = s.view.Unreached()
 	m.updateCopyHostsEntries(before, s)
-	s.dataPlaneStatus = m.dataPlane.applyServices(s, m.cfg.Assignments.Current(), running)
+	s.dataPlaneStatus = m.dataPlane.applyServices(s, assigned, running)
 	m.cfg.Directory.publish(s)
 	for _, app := range s.view.NewlyDiverted(before.view) {
 		m.cfg.Copies.WatchLoad(app)
@@ -210,10 +213,26 @@ func (m *Manager) reconcileServices() *servicesSnapshot {
 
 	m.cfg.Notes.Set(troubles.HostNetwork, "services", s.hostWarning())
 	m.cfg.Notes.Replace("published", s.unpublished...)
-	if s.mode != before.mode || s.modeReason != before.modeReason || !slices.Equal(s.unreached, before.unreached) {
+	if s.mode != before.mode || s.modeReason != before.modeReason || !slices.Equal(s.unreached, before.unreached) ||
+		!slices.Equal(s.observer.Sources, before.observer.Sources) {
 		wakeup.Send(m.cfg.ReportNow)
 	}
 	return s
+}
+
+// addAccess fills in the clients that this host's ports admit, and the sources that other hosts must admit.
+func (m *Manager) addAccess(before, s *servicesSnapshot, assigned state.HostAssignments, running []copies.CopyReport) {
+	if m.cfg.Host.Mode == ModeSimulated {
+		return
+	}
+	s.view.Access = names.Access{
+		PrivateRanges: assigned.PrivateRanges, Members: s.table.Members,
+		Ports: restrictedPorts(assigned.Assignments, running, before.view.Access.Ports),
+	}
+	s.observer.Sources = before.observer.Sources
+	if s.table.Members != before.table.Members || time.Since(m.sourcesAt) >= repairInterval {
+		s.observer.Sources, m.sourcesAt = otherSources(s.table.Members, s.observer), time.Now()
+	}
 }
 
 func (s *servicesSnapshot) hostWarning() string {
@@ -228,7 +247,7 @@ func (s *servicesSnapshot) hostWarning() string {
 		return "service addresses here leave out the copies on host " + s.view.Foreign +
 			", which advertises an address of the other IP family; set advertise so that all hosts use one"
 	}
-	return ""
+	return s.unrestrictedPortsWarning()
 }
 
 func ownAddr(self *mesh.Self) netip.Addr {
@@ -260,7 +279,7 @@ func (m *Manager) Report(running []copies.CopyReport, index uint64) *peerapi.Ser
 	s, _ := m.cfg.Directory.watch()
 	return &peerapi.ServicesReport{
 		Mode: s.mode, Why: s.modeReason, Ready: m.localCopies.readyCopies(running, index), Link: m.link.report(s.mode),
-		Paths: m.paths.reports(), Unreached: s.unreached,
+		Paths: m.paths.reports(), Unreached: s.unreached, Sources: s.observer.Sources,
 	}
 }
 

@@ -320,6 +320,21 @@ func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 	return out
 }
 
+// findKeptOpen finds the parts of an app that an upgrade has left open to all clients.
+func findKeptOpen(st topology.AppStatus) (out []finding) {
+	const why = "That was the default before release 0.7."
+	if ports := st.KeptOpen.Ports; len(ports) > 0 {
+		out = append(out, finding{kind: PortOpen, app: st.App, names: ports, why: why})
+	}
+	if routes := st.KeptOpen.Routes; len(routes) > 0 {
+		out = append(out, finding{kind: RouteOpen, app: st.App, names: routes, why: why})
+	}
+	if st.KeptHostNetwork {
+		out = append(out, finding{kind: ImageOnHostNetwork, app: st.App, why: why})
+	}
+	return out
+}
+
 // findRestarts finds the copies of an app that exited recently and run again.
 func (f troubleFinder) findRestarts(st topology.AppStatus) []finding {
 	var last Restart

@@ -67,6 +67,10 @@ const (
 	QuorumOnOneHost Kind = "quorum-on-one-host"
 	Connections     Kind = "connections"
 
+	PortOpen           Kind = "port-open"
+	RouteOpen          Kind = "route-open"
+	ImageOnHostNetwork Kind = "image-on-host-network"
+
 	NoIngress          Kind = "no-ingress"
 	AddressUnheld      Kind = "address-unheld"
 	RequestsFail       Kind = "requests-fail"
@@ -445,6 +449,18 @@ var Table = []TroubleDefinition{
 		Advice: `To allow that, set workers = true in the app's place block. Otherwise add require = ["worker != 'true'"] there, ` +
 			"move each copy that has data on a worker, and change the secrets. Its declaration:",
 		Command: "show {app}",
+	},
+	{
+		Kind: PortOpen, Level: Notice, Text: "{Port|Ports} {names} of {app} {admits|admit} every client, also from the internet.",
+		Advice: `Add clients = ["private"] to each such port, or ["0.0.0.0/0", "::/0"] to keep it open, and apply. That restarts nothing.`,
+	},
+	{
+		Kind: RouteOpen, Level: Notice, Text: "{Route|Routes} {names} of {app} {answers|answer} every client at a private name, also from the internet.",
+		Advice: `Add clients = ["private"] to each such route, or ["0.0.0.0/0", "::/0"] to keep it open, and apply. That restarts nothing.`,
+	},
+	{
+		Kind: ImageOnHostNetwork, Level: Notice, Text: "The image of {app} listens at all addresses of its hosts, also at public ones.",
+		Advice: `Add network = "own" to run, publish the ports that clients need, and apply. To keep it as it is, add network = "host", which restarts nothing.`,
 	},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},

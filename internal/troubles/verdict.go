@@ -86,7 +86,7 @@ func (f troubleFinder) findAll() []finding {
 		f.findConnectionLimits())
 	for _, st := range f.input.Apps {
 		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findPortsWithoutBackend(st), f.findFailingRequests(st),
-			f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st))...)
+			f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st), findKeptOpen(st))...)
 		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st),
 			f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
 	}

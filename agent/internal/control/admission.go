@@ -23,6 +23,8 @@ type admittedRequest struct {
 	uncompared []string
 	// hidden lists the new volumes that would hide files of hosts.
 	hidden []topology.HiddenFiles
+	// withoutWireGuard lists the hosts that lack WireGuard, if the request makes the mesh choose its link.
+	withoutWireGuard []string
 	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
 	withNewHostSettings *state.State
 	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
@@ -37,7 +39,7 @@ type admittedRequest struct {
 // admit runs all checks of a declaration that the Raft state machine does not make itself, and builds its command. An
 // apply is admit and commitAdmitted; a plan is admit and preview.
 func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State, req api.ApplyRequest) (a admittedRequest, err error) {
-	intents, err := admit.CheckIntents(req.Intents)
+	intents, err := admit.CheckIntentsIn(st, req.Intents)
 	if err != nil {
 		return a, err
 	}
@@ -70,6 +72,9 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 
 	a.withNewHostSettings = stateWithNewHostSettings(st, req, intents)
 	if a.waited, err = ctl.checkMounts(ctx, tx, st, a.withNewHostSettings, intents); err != nil {
+		return a, err
+	}
+	if a.withoutWireGuard, err = ctl.admitNetworks(ctx, tx, st, req, intents); err != nil {
 		return a, err
 	}
 	hidden, asked := ctl.inspectForNewApps(ctx, tx.caller, st, intents.Apps)

@@ -100,7 +100,7 @@ func (ctl *Control) ingressReportOf(host string, joining bool, now time.Time) *a
 	case r.Ingress == nil:
 		return &api.IngressReport{Why: "the host runs no ingress yet"}
 	}
-	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinWarnings([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
+	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinWarnings([]string{r.Ingress.Why})}
 }
 
 // The values of api.Host.Status other than the member statuses of gossip.

@@ -11,9 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
-// Inspector asks hosts whether they can run programs, and have files in directories.
+// Inspector asks hosts whether they can run programs, have files in directories, and have WireGuard.
 type Inspector interface {
 	Inspect(context.Context, state.Inquiry) (hostsWithFiles map[string][]string)
+	HostsWithoutWireGuard(ctx context.Context, hosts []string) []string
 }
 
 func (ctl *Control) inspectHost(_ context.Context, _ *transaction, req peerapi.InspectRequest) (peerapi.Inspection, error) {

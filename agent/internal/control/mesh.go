@@ -63,6 +63,7 @@ func meshSettingsOf(st *state.State) api.Mesh {
 		Rebalance: st.RebalanceSetting().String(), ReflexStage: st.RuleRolloutPolicy().String(), ServiceRange: st.Services().Range().String(),
 		ImageRoot: state.ImagesOf(st).RunAsRootSetting(), Signing: meshSigning(st.SigningPolicy()), Boundaries: state.TrustBoundariesOf(st),
 		SelfCordon: st.SelfCordon().String(), CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
+		PrivateRanges: network.Private,
 	}
 }
 
@@ -165,11 +166,11 @@ func meshSettingsCommands(req api.MeshSettings) (cmds []state.Command, set api.M
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
 		cmds = append(cmds, state.Command{SetNetwork: &state.SetNetwork{Settings: n}})
-		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
+		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU, set.PrivateRanges = n.Range, n.Link, n.Port, n.MTU, n.Private
 	}
 	if len(cmds) == 0 {
 		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, "+
-			"service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu")
+			"service_range, image_root, self_cordon, workers, confined_reach, private_ranges, copy_range, link, link_port and link_mtu")
 	}
 	return cmds, set, nil
 }

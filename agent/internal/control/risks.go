@@ -17,7 +17,7 @@ func risksOf(
 	caller rights.Caller, st *state.State, obs state.Observations, req api.ApplyRequest, a admittedRequest, removed []topology.AppData,
 ) []api.Risk {
 	intents, obs := a.put.Intents, state.AssumeSettingsApplied(a.withNewHostSettings, obs)
-	risks := admit.Risks(st, obs, a.put)
+	risks := append(admit.Risks(st, obs, a.put), admit.NewLinkRisks(a.withoutWireGuard)...)
 	if !intents.Empty() { // a request that declares nothing is the deletion of a set, and asks for just that
 		risks = append(risks, admit.PruneRisks(removed)...)
 	}

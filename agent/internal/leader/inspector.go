@@ -99,14 +99,39 @@ func (i *Inspector) requestsFor(list ...state.Inquiry) map[string]peerapi.Inspec
 	return requests
 }
 
+// HostsWithoutWireGuard returns those of the hosts that answer that their kernel lacks WireGuard, sorted.
+func (i *Inspector) HostsWithoutWireGuard(ctx context.Context, hosts []string) (lacking []string) {
+	requests := map[string]peerapi.InspectRequest{}
+	for _, host := range hosts {
+		requests[host] = peerapi.InspectRequest{WireGuard: true}
+	}
+	i.send(ctx, requests, func(host string, got peerapi.Inspection) {
+		if got.LacksWireGuard {
+			lacking = append(lacking, host)
+		}
+	})
+	slices.Sort(lacking)
+	return lacking
+}
+
 func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.InspectRequest) (hostsWithFiles map[string][]string) {
 	if len(requests) == 0 {
 		return nil
 	}
+	hostsWithFiles = map[string][]string{}
+	i.send(ctx, requests, func(host string, got peerapi.Inspection) { i.record(host, requests[host], got, hostsWithFiles) })
+	for _, hosts := range hostsWithFiles {
+		slices.Sort(hosts)
+	}
+	i.publish(time.Time{})
+	return hostsWithFiles
+}
+
+// send sends each live host its request, and calls answered with i.mu held for each answer that arrives in time.
+func (i *Inspector) send(ctx context.Context, requests map[string]peerapi.InspectRequest, answered func(host string, got peerapi.Inspection)) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 
-	hostsWithFiles = map[string][]string{}
 	var calls errgroup.Group
 	calls.SetLimit(inspectParallel)
 	for _, m := range i.pool.Members() {
@@ -117,23 +142,18 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.Inspect
 		calls.Go(func() error {
 			var got peerapi.Inspection
 			if i.connections.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil {
-				i.record(m.Name, req, got, hostsWithFiles)
+				i.mu.Lock()
+				defer i.mu.Unlock()
+				answered(m.Name, got)
 			}
 			return nil
 		})
 	}
 	_ = calls.Wait() // no call returns an error
-
-	for _, hosts := range hostsWithFiles {
-		slices.Sort(hosts)
-	}
-	i.publish(time.Time{})
-	return hostsWithFiles
 }
 
+// record stores the answer of a host. The caller holds i.mu.
 func (i *Inspector) record(host string, req peerapi.InspectRequest, got peerapi.Inspection, hostsWithFiles map[string][]string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
 	for n, lack := range got.Lacks[:min(len(got.Lacks), len(req.Needs))] {
 		i.answers[question{req.Needs[n], host}] = answer{lack, time.Now()}
 	}

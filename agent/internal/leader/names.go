@@ -174,6 +174,7 @@ func (hr *HostReports) readyCopies(state *state.State) map[string]names.Reported
 			reportedCopies = names.IndexReadyCopies(addr.Unmap(), readyCopiesOfLegacyAgent(state, r))
 		} else {
 			reportedCopies = names.IndexReadyCopies(addr.Unmap(), r.Services.Ready)
+			reportedCopies.Sources = r.Services.Sources
 		}
 		// Workers are not trusted, so drop copies whose IP address is outside the worker's subnet. Network isolation
 		// identifies copies by address, and a false one could bypass it.
@@ -230,5 +231,5 @@ func sameServices(a, b *peerapi.ServicesReport) bool {
 		return a == b
 	}
 	return a.Mode == b.Mode && a.Why == b.Why && a.Link == b.Link && slices.EqualFunc(a.Ready, b.Ready, names.Ready.Equal) &&
-		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Unreached, b.Unreached)
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Unreached, b.Unreached) && slices.Equal(a.Sources, b.Sources)
 }

@@ -10,7 +10,7 @@ import (
 // tunnelSetupTimeout limits how long the planner waits for a host to set up its overlay network tunnel.
 const tunnelSetupTimeout = 5 * time.Second
 
-// tunnelManager chooses the tunnel type between hosts (WireGuard or VXLAN) when it is first needed, and stores the hosts'
+// tunnelManager makes WireGuard the link of a mesh that has none when one is first needed, and stores the hosts'
 // public keys. It belongs to the leader's loop.
 type tunnelManager struct {
 	idle map[string]time.Time // when the leader began to wait for each host to set up its end of the tunnel
@@ -43,10 +43,10 @@ func (m *tunnelManager) step(state *state.State, obs *state.Observations, report
 }
 
 // networkChange returns a command that stores the hosts' new tunnel public keys, or nil if nothing changes. Once all hosts
-// have reported, the command also chooses between WireGuard and VXLAN, unless the mesh has already chosen.
+// have reported, the command also chooses WireGuard, unless the mesh has a link already. Only a user chooses VXLAN.
 func networkChange(st *state.State, links map[string]peerapi.LinkReport, allReported bool) *state.SetNetwork {
 	var c state.SetNetwork
-	taken, hosts, link := map[string]bool{}, 0, state.LinkWireGuard
+	taken, hosts := map[string]bool{}, 0
 	for h := range st.EachHost() {
 		taken[h.LinkKey] = true
 	}
@@ -54,9 +54,7 @@ func networkChange(st *state.State, links map[string]peerapi.LinkReport, allRepo
 	for h := range st.EachHost() {
 		r := links[h.Name]
 		if r.Kernel {
-			if hosts++; !r.WireGuard {
-				link = state.LinkVXLAN
-			}
+			hosts++
 		}
 		if !taken[r.Key] && state.ValidLinkKey(r.Key) { // a host with another host's key would receive that host's packets
 			c.Keys, taken[r.Key] = append(c.Keys, state.HostWireGuardKey{Host: h.Name, ID: h.ID, Key: r.Key}), true
@@ -64,7 +62,7 @@ func networkChange(st *state.State, links map[string]peerapi.LinkReport, allRepo
 	}
 
 	if allReported && hosts > 1 && st.Network().Link == "" {
-		c.First = link
+		c.First = state.LinkWireGuard
 	}
 	if c.First == "" && c.Keys == nil {
 		return nil

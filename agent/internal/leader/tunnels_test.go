@@ -20,7 +20,7 @@ func ownNetworkWorld(t *testing.T) *statetest.World {
 	return w
 }
 
-func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
+func TestLeaderNeverChoosesAnUnencryptedLink(t *testing.T) {
 	w := ownNetworkWorld(t)
 	with, without := peerapi.LinkReport{Kernel: true, WireGuard: true}, peerapi.LinkReport{Kernel: true}
 	for _, c := range []struct {
@@ -29,7 +29,8 @@ func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 		want     string
 	}{
 		{map[string]peerapi.LinkReport{"h1": with, "h2": with, "h3": {}}, true, state.LinkWireGuard},
-		{map[string]peerapi.LinkReport{"h1": with, "h2": with, "h3": without}, true, state.LinkVXLAN},
+		{map[string]peerapi.LinkReport{"h1": with, "h2": with, "h3": without}, true, state.LinkWireGuard},
+		{map[string]peerapi.LinkReport{"h1": without, "h2": without}, true, state.LinkWireGuard},
 		{map[string]peerapi.LinkReport{"h1": with, "h2": with}, false, ""},
 		{map[string]peerapi.LinkReport{"h1": without, "removed": with}, true, ""},
 	} {

@@ -40,7 +40,7 @@ var allowedFields = map[string]string{
 		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers Pull",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",
 	"Apps.Run.Build":      "Context Dockerfile Inline Target Args Options", // the client builds
-	"Apps.Ports":          "Service Protocol Scrape Count Local Peers Of",
+	"Apps.Ports":          "Service Protocol Scrape Count Local Peers Of Clients",
 	"Apps.Volumes":        "OnLoss Shared Subdir ReadOnly Source KeepFirst File Owner Mode",
 	"Apps.Volumes.Mirror": "Every Hosts MaxPause LostAfter MaxAge",
 	"Apps.Resources":      "CPU Memory CPULimit MemoryLimit",

@@ -85,6 +85,7 @@ func (l *ChangeLimiter) RecordCommit(changes AllowedChanges, now time.Time) {
 // FilterChanges determines which of the requested changes may be applied now, and why the others must wait. The time must come from
 // a monotonic clock.
 func (l *ChangeLimiter) FilterChanges(input ChangeRequest, now time.Time) AllowedChanges {
+	input.Intents, _ = input.Intents.WithNetworks(input.State.SpecOf) // the leader returns this error when it admits the change
 	if hold, ok := reasonToBlockAllChanges(input); ok {
 		l.ResetScaleDownTimers()
 		return AllowedChanges{Target: input.State.DeclarationsInSet(input.Program.Set), Holds: []topology.Hold{hold}}

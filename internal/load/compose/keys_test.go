@@ -42,7 +42,7 @@ var cases = []keyCase{
 	{`ports: [3000]`, `static = 3000 publish = "2`, ""},
 	{`ports: ["[::1]:80:80"]`, "", "!IPv4 only"},
 	{`expose: [9000]`, `port "port-9000" { static = 9000 }`, ""},
-	{`network_mode: host, ports: ["80:80"]`, `run { image = "x" } port "port-80" { static = 80 }`, ""},
+	{`network_mode: host, ports: ["80:80"]`, `run { image = "x" network = "host" } port "port-80" { static = 80 }`, ""},
 	{`network_mode: none`, `network = "none"`, ""},
 	{`network_mode: "service:db"`, `network = "app:myshop-db"`, ""},
 	{`network_mode: "container:other"`, "", "!network_mode"},

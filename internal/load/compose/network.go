@@ -34,7 +34,7 @@ func readNetworkMode(s *service) {
 	network := intent.NetworkOwn
 	switch kind, name, _ := strings.Cut(n.String(), ":"); {
 	case kind == intent.NetworkHost, p.HostNetwork && kind != intent.NetworkNone:
-		return
+		network = intent.NetworkHost
 	case kind == "", kind == "bridge", kind == "default":
 	case kind == intent.NetworkNone:
 		network = kind

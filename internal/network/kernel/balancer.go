@@ -4,6 +4,7 @@
 package kernel
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -44,6 +45,7 @@ type Balancer struct {
 	uplinks  []string      // host interfaces on which forwarding is limited to the copies' traffic
 	network  networkLayout // layout of the copies' network as last written to the kernel
 	elements setContents   // contents of the nftables sets as last written to the kernel
+	filter   portFilter    // restrictions of ports as last written to the kernel
 }
 
 // Open returns a Balancer, and changes nothing in the kernel. It fails without nftables or the right to use it, and if
@@ -115,18 +117,18 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 		b.canRetry = b.kernelCanRetry(view.Range)
 	}
 
-	before, oldElements := b.written, b.elements
+	before, oldElements, oldFilter, filter := b.written, b.elements, b.filter, portFilterOf(view.Access)
 	err = b.commit(func(c *nftables.Conn) error {
 		r := newRuleset(c, view.Range)
 		if r.network, r.canRetry = network, b.canRetry; replaced {
 			deleteTables(c)
-			before, oldElements = names.View{}, setContents{}
+			before, oldElements, oldFilter = names.View{}, setContents{}, portFilter{}
 			r.addTableAndBaseChains(self)
 			r.addDNS(view.Self, b.fallback)
 		}
 		r.changeServices(before, view)
 		r.changeNetwork(before, view, oldElements, newElements)
-		return r.err
+		return cmp.Or(r.err, changePortFilter(c, oldFilter, filter))
 	})
 	if err != nil {
 		return replaced, fmt.Errorf("write nftables table %s: %w", tableName, err)
@@ -138,7 +140,7 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 			return true, err
 		}
 	}
-	b.written, b.self, b.network, b.elements = view, self, network, newElements
+	b.written, b.self, b.network, b.elements, b.filter = view, self, network, newElements, filter
 	return replaced, nil
 }
 

@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"cmp"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -41,21 +42,22 @@ type networkLayout struct {
 	uplinks         []string
 	usesNoRetryMark bool           // some connections must fail at once instead of retrying another backend
 	sources         []netip.Prefix // source prefixes for which the host has its own routing rules
+	privateRanges   string         // the setting private_ranges
 }
 
 func layoutOf(view names.View, uplinks []string) networkLayout {
 	if view.Network == nil {
-		return networkLayout{usesNoRetryMark: slices.ContainsFunc(view.Services, names.Service.IsPerCopyAddress)}
+		return networkLayout{usesNoRetryMark: slices.ContainsFunc(view.Services, names.Service.IsPerCopyAddress), privateRanges: view.Access.PrivateRanges}
 	}
 	return networkLayout{
 		view.Network.Range, view.Self.Block, view.Network.Port,
-		view.Network.Link == state.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil,
+		view.Network.Link == state.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil, view.Access.PrivateRanges,
 	}
 }
 
 func (l networkLayout) equal(o networkLayout) bool {
 	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated &&
-		l.usesNoRetryMark == o.usesNoRetryMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
+		l.usesNoRetryMark == o.usesNoRetryMark && l.privateRanges == o.privateRanges && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
 func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -91,15 +93,37 @@ func (r *ruleset) addNetwork() {
 		slices.Concat(exprList(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), applyVerdictMap(setBound)),
 		slices.Concat(loadProtoPort(firstWord), applyVerdictMap(setPublished)),
 		goTo(chainRanges))
+	r.addSourceNATToCopies()
+}
 
-	toGateway := []expr.Any{
-		&expr.Immediate{Register: reg, Data: r.network.gateway().AsSlice()},
-		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(r.family.table), RegAddrMin: reg},
-	}
+// PublicClient is the address that a copy sees in place of a public client whose connection another host has forwarded. It is
+// in the block of the retired 6to4 relays (RFC 7526): no client has it, and programs do not take it for a private address, as
+// some do with the ranges for documentation and benchmarks.
+const PublicClient = "192.88.99.99"
+
+// addSourceNATToCopies adds the chain that changes the source of a packet to a copy, if the answer would miss this host.
+//
+// The link carries only addresses of the hosts' blocks. So a public client becomes names.Peer.PublicSource on the host that
+// it has called, and PublicClient on the host of the copy.
+func (r *ruleset) addSourceNATToCopies() {
+	toGateway := sourceNAT(r.network.gateway())
+	r.addRegularChain("to-other-hosts", append(r.rulesForPrivateSources(toGateway), sourceNAT(names.Peer{Block: r.network.block}.PublicSource()))...)
+
+	anyBlock := net.CIDRMask(r.network.copyRange.Bits(), 32)
+	anyBlock[3] = math.MaxUint8
+	fromPublicSource := append(exprList(loadAddr(reg, saddrOffset)), maskedEquals(anyBlock, names.Peer{Block: r.network.copyRange}.PublicSource().AsSlice())...)
 	r.addRegularChain("to-copies",
 		slices.Concat(matchLocalAddr(&expr.Fib{FlagSADDR: true}), toGateway),
 		slices.Concat([]expr.Any{loadAddr(firstWord, saddrOffset), loadAddr(firstWord+1, daddrOffset)}, matchSetMember(setSame), toGateway),
-		slices.Concat(matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpEq, netns.MeshLink), addrIn(saddrOffset, expr.CmpOpNeq, r.network.copyRange), toGateway))
+		slices.Concat(matchLinkName(expr.MetaKeyOIFNAME, expr.CmpOpEq, netns.MeshLink), addrIn(saddrOffset, expr.CmpOpNeq, r.network.copyRange), goTo("to-other-hosts")),
+		slices.Concat(fromPublicSource, sourceNAT(netip.MustParseAddr(PublicClient))))
+}
+
+func sourceNAT(to netip.Addr) []expr.Any {
+	return []expr.Any{
+		&expr.Immediate{Register: reg, Data: to.AsSlice()},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(familyOf(to).table), RegAddrMin: reg},
+	}
 }
 
 // addSpoofGuard adds the chains that drop packets whose addresses cannot occur on the interface that they came from.

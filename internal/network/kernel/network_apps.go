@@ -49,7 +49,7 @@ func (r *ruleset) nftSetByName(name string) *nftables.Set {
 		key, s.IsMap, s.KeyByteOrder = []nftables.SetDatatype{nftables.TypeDevGroup}, name == setSenders, binaryutil.NativeEndian
 	case setRefers:
 		key = []nftables.SetDatatype{nftables.TypeDevGroup, nftables.TypeIPAddr}
-	case setPublished:
+	case setPublished, setRestricted:
 		key, s.IsMap = []nftables.SetDatatype{nftables.TypeInetProto, nftables.TypeInetService}, true
 	case setBound:
 		key, s.IsMap = append(key, nftables.TypeInetProto, nftables.TypeInetService), true
@@ -115,7 +115,7 @@ func setContentsOf(view names.View) setContents {
 		}
 		for _, p := range publishedPorts(s) {
 			for _, proto := range protocolsOf(p) {
-				if key := append([]byte{proto, 0, 0, 0}, portField(p.Publish.Port())...); p.Publish.Addr().IsUnspecified() {
+				if key := protoPortKey(proto, p.Publish.Port()); p.Publish.Addr().IsUnspecified() {
 					add(setPublished, publishedChainName(s), key)
 				} else {
 					add(setBound, publishedChainName(s), p.Publish.Addr().AsSlice(), key)
@@ -124,6 +124,11 @@ func setContentsOf(view names.View) setContents {
 		}
 	}
 	return e
+}
+
+// protoPortKey returns the key that loadProtoPort loads for a packet.
+func protoPortKey(proto byte, port uint16) []byte {
+	return append([]byte{proto, 0, 0, 0}, portField(port)...)
 }
 
 // publishedPorts returns the published ports of a service, without its ranges.

@@ -61,7 +61,19 @@ func (h *host) randomView(r *rand.Rand) names.View {
 		}
 		table.Apps[name] = a
 	}
-	return table.View(observer)
+	view := table.View(observer)
+	view.Access = randomAccess(r)
+	return view
+}
+
+func randomAccess(r *rand.Rand) names.Access {
+	members := [][]netip.Addr{{netip.MustParseAddr("203.0.113.1")}, {netip.MustParseAddr("203.0.113.2"), netip.MustParseAddr("2001:db8::2")}}
+	lists := [][]intent.Clients{{intent.ClientsPrivate}, {intent.ClientsPrivate, "10.1.0.0/16 fd00::/8"}, {intent.ClientsPrivate, "198.51.100.7"}}
+	access := names.Access{Members: &names.Members{Addrs: map[string][]netip.Addr{"h2": members[r.IntN(6)/5]}}, Ports: map[names.HostPort][]intent.Clients{}}
+	for range r.IntN(6) {
+		access.Ports[names.HostPort{Number: uint16(20000 + r.IntN(3)), UDP: r.IntN(2) == 0}] = lists[max(0, r.IntN(6)-3)]
+	}
+	return access
 }
 
 // listing returns the blocks of the table, in an order that does not depend on its history.

@@ -94,3 +94,11 @@ func LocalAddr(advertised netip.Addr) netip.Addr {
 	}
 	return netip.IPv6Loopback()
 }
+
+// SourceTo returns the address from which this host connects to addr, or the zero Addr if it has no route there.
+func SourceTo(addr netip.Addr) netip.Addr {
+	if found, err := netlink.RouteGet(addr.AsSlice()); err == nil && len(found) == 1 {
+		return rtnl.Addr(found[0].Src)
+	}
+	return netip.Addr{}
+}

@@ -64,10 +64,10 @@ func familyOf(addr netip.Addr) ipFamily {
 	return ipFamily{nftables.TableFamilyIPv6, nftables.TypeIP6Addr, 24, 4}
 }
 
-// deleteTables queues the removal of the table in both families. Adding it first makes the
+// deleteTables queues the removal of the table in all families. Adding it first makes the
 // removal succeed where there is none.
 func deleteTables(c *nftables.Conn) {
-	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
+	for _, f := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6, nftables.TableFamilyINet} {
 		c.DelTable(c.AddTable(&nftables.Table{Name: tableName, Family: f}))
 	}
 }
@@ -107,8 +107,12 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 		name string
 		hook *nftables.ChainHook
 	}{{"output", nftables.ChainHookOutput}, {"prerouting", nftables.ChainHookPrerouting}} {
+		rules := r.publishedPortRules(h.hook)
+		if h.hook == nftables.ChainHookPrerouting {
+			rules = append(rules, r.ruleToSkipPublicNeighbours())
+		}
 		r.addBaseChain("translate-"+h.name, nftables.ChainTypeNAT, h.hook, priorityTranslate,
-			append(r.publishedPortRules(h.hook),
+			append(rules,
 				slices.Concat(toService, r.loadDaddr(), exprList(&expr.Lookup{SourceRegister: reg, IsDestRegSet: true, SetName: mapName, SetID: r.services.ID})))...)
 		// A service address that is still untranslated here has no ready copy, so refuse the connection.
 		r.addBaseChain("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse,
@@ -131,10 +135,7 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 	// Without this, a copy would answer a container on its own host from the bridge's address, and a UDP client would drop
 	// the answer.
 	r.addBaseChain("masquerade-input", nftables.ChainTypeNAT, nftables.ChainHookInput, prioritySource, slices.Concat(
-		notLoopback(expr.MetaKeyIIFNAME), r.matchServiceConnection(), matchProtocol(unix.IPPROTO_UDP), []expr.Any{
-			&expr.Immediate{Register: reg, Data: self.AsSlice()},
-			&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(r.family.table), RegAddrMin: reg},
-		}))
+		notLoopback(expr.MetaKeyIIFNAME), r.matchServiceConnection(), matchProtocol(unix.IPPROTO_UDP), sourceNAT(self)))
 }
 
 // clampMSSRule returns a rule that clamps a SYN's maximum segment size to fit the route to the backend. Service addresses
@@ -154,9 +155,8 @@ func clampMSS() []expr.Any {
 // notrackInjectedSYNRule returns a rule that exempts the agent's hand-built SYN packets from conntrack (see provokeClientACKs).
 // Conntrack would classify them as invalid, and many firewalls drop invalid packets even on lo.
 func (r *ruleset) notrackInjectedSYNRule() []expr.Any {
-	size := r.family.addrType.Bytes
 	return slices.Concat(
-		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset - size, Len: size}), r.matchServiceRange(),
+		matchSource(r.serviceRange),
 		matchTCPFlags(tcpSYN|tcpACK),
 		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpWindowOffset, Len: 2}), equals([]byte{0, 0}),
 		exprList(&expr.Notrack{}))

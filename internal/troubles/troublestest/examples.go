@@ -197,6 +197,12 @@ func breakApp(in *troubles.Input, web *topology.AppStatus, kind troubles.Kind, n
 		web.NewMountHome = "/srv/uploads"
 	case troubles.ExposedToWorker:
 		web.ExposedTo = "h2"
+	case troubles.PortOpen:
+		web.KeptOpen.Ports = []string{"http"}
+	case troubles.RouteOpen:
+		web.KeptOpen.Routes = []string{"grafana.internal"}
+	case troubles.ImageOnHostNetwork:
+		web.KeptHostNetwork = true
 	case troubles.OneHost:
 		web.OneHost = "h1"
 	case troubles.Connections:

@@ -37,9 +37,9 @@ type Update struct {
 
 // Apply returns t with an update applied. The update must be the answer to a ChangesRequest at t's cursor.
 func (t Table) Apply(u Update) Table {
-	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}, Network: u.Network}
+	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}, Network: u.Network, Members: u.Members}
 	if !u.Whole {
-		next.Network = cmp.Or(u.Network, t.Network)
+		next.Network, next.Members = cmp.Or(u.Network, t.Network), cmp.Or(u.Members, t.Members)
 		maps.Copy(next.Apps, t.Apps)
 	}
 	for name, a := range u.Apps {
@@ -62,6 +62,7 @@ type Journal struct {
 	table            Table
 	changedAt        map[string]uint64 // version of the last change of each app, including removed apps
 	networkChangedAt uint64            // the version at which Table.Network last changed
+	membersChangedAt uint64            // the same for Table.Members
 
 	recent  []tableSnapshot   // earlier tables from which patches can be made, oldest first
 	patches map[Cursor]Update // cached updates for hosts that have one of the recent tables
@@ -111,6 +112,9 @@ func (j *Journal) Set(next Table) bool {
 	if !next.Network.Equal(j.table.Network) {
 		j.networkChangedAt, changed = version, true
 	}
+	if !next.Members.Equal(j.table.Members) {
+		j.membersChangedAt, changed = version, true
+	}
 	for name, a := range next.Apps {
 		if old, ok := j.table.Apps[name]; !ok || !old.equal(a) {
 			j.changedAt[name], changed = version, true
@@ -146,6 +150,9 @@ func (j *Journal) Since(c Cursor) Update {
 	u.Apps = map[string]App{}
 	if j.networkChangedAt <= c.Version {
 		u.Network = nil
+	}
+	if j.membersChangedAt <= c.Version {
+		u.Members = nil
 	}
 	for name, version := range j.changedAt {
 		switch a, ok := j.table.Apps[name]; {

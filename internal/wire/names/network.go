@@ -2,6 +2,7 @@ package names
 
 import (
 	"maps"
+	"math"
 	"net/netip"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -28,6 +29,14 @@ type Peer struct {
 
 // Gateway returns the host's own address in its block, which is the gateway of its copies.
 func (p Peer) Gateway() netip.Addr { return p.Block.Addr().Next() }
+
+// PublicSource returns the source that a host gives to the connections of public clients, when it forwards them to a copy on
+// another host. It is the last address of the block, which no copy gets.
+func (p Peer) PublicSource() netip.Addr {
+	addr := p.Block.Addr().As4()
+	addr[3] = math.MaxUint8
+	return netip.AddrFrom4(addr)
+}
 
 // Resolver returns the address to which the host's copies send their DNS queries, at port 53. It is the first address of the
 // host's subnet, and is not assigned to any interface.

@@ -9,6 +9,9 @@ func diffTables(from, to Table) Update {
 	if !to.Network.Equal(from.Network) {
 		u.Network = to.Network
 	}
+	if !to.Members.Equal(from.Members) {
+		u.Members = to.Members
+	}
 
 	for name, a := range to.Apps {
 		old, known := from.Apps[name]

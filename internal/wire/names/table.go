@@ -25,6 +25,8 @@ type Table struct {
 	Apps map[string]App `json:"apps,omitempty"`
 	// Network is nil until some app has its own network namespace. In an incremental Update, nil means no change.
 	Network *Network `json:"network,omitempty"`
+	// Members is nil until it first lists a host. In an incremental Update, nil means no change.
+	Members *Members `json:"members,omitempty"`
 }
 
 // App is one app's entry in the names table.
@@ -128,9 +130,10 @@ func (t Table) Copy(key topology.CopyKey, host string) (Copy, bool) {
 
 // Reported holds the ready copies of one host.
 type Reported struct {
-	Addr  netip.Addr
-	Ready map[topology.CopyKey]Listening
-	Done  []topology.CopyKey // the copies that have ended with success
+	Addr    netip.Addr
+	Sources []netip.Addr // other addresses from which the host connects to hosts
+	Ready   map[topology.CopyKey]Listening
+	Done    []topology.CopyKey // the copies that have ended with success
 	// Version is an optional lookup function. It returns the version that a copy runs, or "" if the host does not know it.
 	Version func(topology.CopyKey) string
 }
@@ -193,6 +196,9 @@ func Build(state *state.State, reports map[string]Reported, previous Table) Tabl
 		addPerCopyAddresses(t, state, a)
 	}
 	addStillReferencedAddrs(t, state, apps)
+	if t.Members = previous.Members; len(t.Apps) > 0 {
+		t.Members = buildMembers(state, apps, reports, previous.Members)
+	}
 	return t
 }
 

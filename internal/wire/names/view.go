@@ -43,6 +43,8 @@ type View struct {
 	// that network.
 	Network *Network `json:"network,omitempty"`
 	Self    Peer     `json:"self,omitzero"`
+
+	Access Access `json:"-"` // Table.View leaves it empty, because it follows from the host's assignments
 }
 
 // Service is the address of one app, or of one copy; see IsPerCopyAddress.

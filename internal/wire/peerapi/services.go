@@ -13,6 +13,8 @@ type ServicesReport struct {
 	Why   string        `json:"why,omitempty"` // why the host does not use nftables for service addresses
 	Ready []names.Ready `json:"ready,omitempty"`
 	Link  LinkReport    `json:"link,omitzero"`
+	// Sources lists the addresses, other than the advertised one, from which the host connects to other hosts.
+	Sources []netip.Addr `json:"sources,omitempty"`
 
 	Paths     []reach.PathReport `json:"paths,omitempty"`     // the network paths to other hosts; empty if all work
 	Unreached []string           `json:"unreached,omitempty"` // apps whose ready copies are all unreachable from this host

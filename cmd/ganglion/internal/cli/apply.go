@@ -14,7 +14,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
@@ -150,23 +149,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err := a.startStoppedApps(ctx, change.Response); err != nil || a.detach {
 		return err
 	}
-	defer a.warnOfUnencryptedLink(ctx, change.Response)
 	return a.awaitRollout(ctx, change, d.Intents)
-}
-
-// awaitsChoiceOfLink reports whether this apply makes the mesh choose its link, and waits long enough to learn the result.
-func (a *applyCmd) awaitsChoiceOfLink(resp api.ApplyResponse) bool {
-	return !a.detach && len(resp.Versions) > 0 && slices.Contains(resp.LinkWarnings, admit.LinkNote(""))
-}
-
-// warnOfUnencryptedLink prints a warning if this apply made the mesh choose its link, unless it has chosen WireGuard.
-func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResponse) {
-	if !a.awaitsChoiceOfLink(resp) {
-		return
-	}
-	if m, _ := a.cli.mesh().Mesh(ctx); m.Link != state.LinkWireGuard { // after an error, the link is unknown
-		printWarnings(a.cli, admit.LinkNote(m.Link))
-	}
 }
 
 func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Intents, resp api.ApplyResponse) error {
@@ -182,7 +165,7 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 		printWarnings(a.cli, admit.WarningText(f))
 	}
 	a.risks.printUnasked(slices.DeleteFunc(slices.Clone(resp.Risks), func(r api.Risk) bool {
-		return r.Kind == api.RiskVolumeFiles || r.Kind == api.RiskPruneData || r.Kind == api.RiskPlainLink && a.awaitsChoiceOfLink(resp) // each has a line of its own
+		return r.Kind == api.RiskVolumeFiles || r.Kind == api.RiskPruneData // each has a line of its own
 	}))
 
 	changes := resp.Changes

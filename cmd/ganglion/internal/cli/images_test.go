@@ -202,6 +202,7 @@ func TestValidateReadsOnlyLocalImages(t *testing.T) {
 func imageAgent(t *testing.T, mesh api.Images, packages ...api.Artifact) *fakeAgent {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/images", mesh)
+	f.answer("GET /v1/sets", api.Sets{Deployed: &api.Deployed{}, Images: &mesh})
 	f.answer("GET /v1/artifacts", packages)
 	f.answer("PUT /v1/artifacts/{digest}", api.ArtifactSpread{})
 	f.answer("POST /v1/artifacts/{digest}/spread", api.ArtifactSpread{})

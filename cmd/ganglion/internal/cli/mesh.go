@@ -256,6 +256,9 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.CopyRange != "" && m.CopyRange != state.DefaultCopyRange {
 			fmt.Fprintln(c.out, "Addresses of copies are in "+m.CopyRange+" (copy_range).")
 		}
+		if m.PrivateRanges != "" && m.PrivateRanges != state.NoPrivateRanges {
+			fmt.Fprintln(c.out, "Addresses in "+m.PrivateRanges+" count as private too (private_ranges).")
+		}
 		if m.Link != "" {
 			fmt.Fprintln(c.out, "The "+admit.LinkNote(m.Link))
 		}

@@ -48,14 +48,17 @@ workers=opt-in     a worker gets only apps that allow it. With any, the default,
 confined_reach=own a confined token adds no reference or after to an app of
                    others. any is the default.
 
+private_ranges=NET,NET
+                   more networks that count as private, and so reach dynamic ports
+                   and private names. none is the default.
+
 copy_range=NET     the IPv4 network of copies with network = "own", from /10 to /24.
                    Each host gets a /24 of it. No host may use it otherwise. Stop
                    these apps before you change it, unless it only grows at its end.
                    The default is ` + state.DefaultCopyRange + `.
 
 link=wireguard     what carries the traffic of these copies between hosts: wireguard,
-                   or vxlan, which is not encrypted. If it is not set at the first
-                   need, the mesh takes wireguard if all kernels have it.
+                   or vxlan, which is not encrypted. wireguard is the default.
 link_port=7949     the link's UDP port on all hosts.
 link_mtu=1420      the highest MTU of the link, from 576. A host takes at most the
                    MTU of its smallest link to other hosts, less 80. Lower it if
@@ -126,6 +129,8 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 		req.Workers = topology.Boundary(value)
 	case "confined_reach":
 		req.ConfinedReach = topology.Boundary(value)
+	case "private_ranges":
+		req.PrivateRanges = value
 	case "copy_range":
 		req.CopyRange = value
 	case "link":
@@ -136,7 +141,7 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 		req.LinkMTU, _ = strconv.Atoi(value)
 	default:
 		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, "+
-			"image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
+			"image_root, self_cordon, workers, confined_reach, private_ranges, copy_range, link, link_port and link_mtu", arg, key)
 	}
 
 	if err = cmp.Or(err, admit.NetworkSettingsOf(req).Check(), state.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
