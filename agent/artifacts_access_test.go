@@ -50,6 +50,7 @@ func TestLimitedTokenReachesThePackageOfAnotherAppOnlyWithItsContent(t *testing.
 		"source":   declare(func(app *intent.App) { app.Files = map[string]intent.File{"loot": {Source: digest}} }),
 		"layer": declare(func(app *intent.App) {
 			app.Run.Image, app.Run.Digest, app.Run.Layers = "wrapper:1", wrapperDigest, map[string][]string{runtime.GOARCH: {wrapperDigest}}
+			app.Run.Network = "own"
 		}),
 		"named image":  post("/v1/images", api.ImageName{Name: "wrapper:1", Digest: wrapperDigest}),
 		"live program": post("/v1/live/mine", api.LiveRequest{Binaries: map[string]string{runtime.GOARCH: digest}}),
