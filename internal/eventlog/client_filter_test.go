@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -307,4 +309,52 @@ func BenchmarkEventToSubscriber(b *testing.B) {
 			}
 		})
 	}
+}
+
+// Whatever a client without credentials sends, nats-server gets no request to JetStream that skips the guard, and no
+// subscription to all inboxes.
+func FuzzCopyFromAnonymous(f *testing.F) {
+	f.Add("CONNECT {}\r\nPING\r\nsub _INBOX.> 1\r\nSUB ganglion.> q 2\r\n")
+	f.Add("PUB $JS.API.CONSUMER.DELETE.s.c _INBOX.a 2\r\n{}\r\nhpub\t$JS.ACK.s.c 0 0\r\n\r\n")
+	f.Add("PUB a 21\r\n\r\nSUB _INBOX.> 1\r\nabc\r\nPUB a 999999999\r\n")
+	cfg := &ServerConfig{Name: "h1", Replica: &ReplicaConfig{}}
+	f.Fuzz(func(t *testing.T, sent string) {
+		var passed strings.Builder
+		if cfg.copyFromAnonymous(&passed, strings.NewReader(sent)) == nil {
+			t.Fatal("the end of the input is no error")
+		}
+		for rest := passed.String(); rest != ""; {
+			var line string
+			line, rest, _ = strings.Cut(rest, "\r\n")
+			words := append(strings.Split(line, " "), "")
+			switch op := strings.ToUpper(words[0]); {
+			case op == "SUB" && (strings.HasPrefix(words[1], "_INBOX.>") || strings.HasPrefix(words[1], "_INBOX.*")):
+				t.Fatalf("passed %q", line)
+			case op == "PUB" || op == "HPUB":
+				size, err := strconv.Atoi(words[len(words)-2])
+				if err != nil || strings.HasPrefix(words[1], "$JS.") {
+					t.Fatalf("passed %q", line)
+				}
+				rest = rest[min(len(rest), size+len("\r\n")):]
+			}
+		}
+	})
+}
+
+// No subject, inbox or header of a message keeps the filter from removing the text of its event.
+func FuzzCopyToClient(f *testing.F) {
+	f.Add(execSubject, "", "")
+	f.Add("_INBOX.a", "$JS.ACK.s.c.1.1.1.1.0", "NATS/1.0\r\nA: b\r\n\r\n")
+	event := `{"specversion":"1.0","id":"1","source":"/main/h1","type":"dev.ganglion.app.exec","data":{"command":"` + secret + `"}}`
+	f.Fuzz(func(t *testing.T, subject, reply, header string) {
+		if subject == "" || strings.ContainsFunc(subject+reply, isProtocolSpace) || strings.Contains(subject+reply+header, secret) {
+			return
+		}
+		message := fmt.Sprintf("HMSG %s 1 %s %d %d\r\n%s%s\r\n", subject, reply, len(header), len(header)+len(event), header, event)
+		var got strings.Builder
+		err := copyToClient(&got, strings.NewReader(message+"PING\r\n"), new(atomic.Bool))
+		if !errors.Is(err, io.EOF) || strings.Contains(got.String(), secret) || !strings.HasSuffix(got.String(), "\r\nPING\r\n") {
+			t.Fatalf("%v: the client got %q", err, got.String())
+		}
+	})
 }
