@@ -64,6 +64,15 @@ func (s *State) KeptOpenOf(a App) (open topology.KeptOpen) {
 	return open
 }
 
+// LeavesMoreOpen reports whether declaring the apps would leave a further port or route open, because of the mesh's level.
+func (s *State) LeavesMoreOpen(declared []intent.App) bool {
+	return s.level < WriterLevel && slices.ContainsFunc(declared, func(spec intent.App) bool {
+		stored, _ := s.App(spec.Name)
+		stored.KeptOpen = s.KeptOpenOf(stored)
+		return !sameEncoding(stored.keptOpenAfter(spec), s.KeptOpenOf(App{Spec: spec}))
+	})
+}
+
 func isPrivateByDefault(r intent.Route) bool { return r.Clients == "" && r.Private() }
 
 // keptOpenAfter returns App.KeptOpen for a new declaration. A port or route stays open until its clients change, or it is removed.

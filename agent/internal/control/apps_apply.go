@@ -103,6 +103,9 @@ func (ctl *Control) commitAdmitted(
 		if err := refusal("apply", risks, resp.Parted); err != nil {
 			return api.ApplyResponse{}, err
 		}
+		if err := raiseLevelForNewPorts(ctx, tx, st, intents.Apps); err != nil {
+			return api.ApplyResponse{}, err
+		}
 		if len(admitted.withoutWireGuard) > 0 { // the request has accepted that risk
 			if err := choosePlainLink(ctx, tx); err != nil {
 				return api.ApplyResponse{}, err

@@ -193,7 +193,10 @@ func (ctl *Control) AdmitProgramChange(ctx context.Context, st *state.State, p s
 	if _, res := st.Apply(st.Revision()+1, cmd); res.Err != nil { // a refused command would otherwise enter the log at every poll
 		return cmd, mesh.Rejection(res.Err)
 	}
-	return cmd, tx.rehearse(ctx, st, cmd)
+	if err := tx.rehearse(ctx, st, cmd); err != nil {
+		return cmd, err
+	}
+	return cmd, raiseLevelForNewPorts(ctx, tx, st, put.Intents.Apps)
 }
 
 // admitProgramOutput is admit for the declarations of a live program. The limits of the program decide about those that
