@@ -104,6 +104,7 @@ demo: build
 docs:
 	$(HEAVY) -count=1 -run '^Test(ReferencePageMatches|ManualShowsRealOutput|EventReferenceMatches|DocsListThe|AccessToEveryRoute)' -p 1 \
 	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/troubles ./events ./reflexes ./reflexes/senses -update
+	$(HEAVY) -count=1 -run '^TestStrangersFindOnly/table' ./integration/install -update
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
 screenshots: deps
