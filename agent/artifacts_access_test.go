@@ -20,7 +20,9 @@ func TestLimitedTokenReachesThePackageOfAnotherAppOnlyWithItsContent(t *testing.
 	hosts[0].push(t, data, digest)
 	hosts[0].apply(t, packaged("theirs", 0, digest))
 	owner := hosts[0].login(t, operatorToken("owner", topology.CanRead, "theirs")).at(t, hosts[1])
-	other := hosts[0].login(t, operatorToken("other", topology.CanWrite, "mine")).at(t, hosts[1])
+	limited := operatorToken("other", topology.CanWrite, "mine")
+	limited.Unconfined = true // these hosts can give an image no network of its own
+	other := hosts[0].login(t, limited).at(t, hosts[1])
 	if has, err := owner.HasArtifact(t.Context(), digest); !has || err != nil {
 		t.Errorf("the token of the app finds its package: %t, %v", has, err)
 	}
@@ -50,7 +52,7 @@ func TestLimitedTokenReachesThePackageOfAnotherAppOnlyWithItsContent(t *testing.
 		"source":   declare(func(app *intent.App) { app.Files = map[string]intent.File{"loot": {Source: digest}} }),
 		"layer": declare(func(app *intent.App) {
 			app.Run.Image, app.Run.Digest, app.Run.Layers = "wrapper:1", wrapperDigest, map[string][]string{runtime.GOARCH: {wrapperDigest}}
-			app.Run.Network = "own"
+			app.Run.Network = "host"
 		}),
 		"named image":  post("/v1/images", api.ImageName{Name: "wrapper:1", Digest: wrapperDigest}),
 		"live program": post("/v1/live/mine", api.LiveRequest{Binaries: map[string]string{runtime.GOARCH: digest}}),

@@ -204,7 +204,7 @@ func (ctl *Control) listLocalPackages(context.Context, *transaction, None) ([]ap
 	for _, i := range ctl.cfg.Artifacts.List() {
 		out = append(out, api.LocalArtifact{
 			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: ctl.cfg.Packages.Pinned(i.Digest),
-			PushedBy: i.PushedBy,
+			PushedBy: ctl.cfg.Artifacts.PushedBy(i.Digest),
 		})
 	}
 	return out, nil

@@ -120,8 +120,6 @@ type Info struct {
 	Size     int64  // size of the packed package in bytes; 0 if only its unpacked files are left
 	Unpacked int64  // total size of the package's unpacked files, in bytes
 	Used     uint64 // orders packages by last use; higher is more recent
-
-	PushedBy []string // those who have shown that they have the content; see PutOptions.By
 }
 
 // Open opens the store and removes the unfinished work that a crash has left.
@@ -203,6 +201,16 @@ func (s *Store) Name(d Digest) string {
 	return ""
 }
 
+// PushedBy returns the senders who have shown that they have a package's content; see PutOptions.By.
+func (s *Store) PushedBy(d Digest) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if e := s.entries[d]; e != nil {
+		return slices.Clone(e.meta.PushedBy)
+	}
+	return nil
+}
+
 // List describes all packages, ordered by digest.
 func (s *Store) List() []Info {
 	s.mu.Lock()
@@ -216,7 +224,7 @@ func (s *Store) List() []Info {
 }
 
 func (e *entry) info(d Digest) Info {
-	i := Info{Digest: d, Name: e.meta.Name, Used: e.used, PushedBy: e.meta.PushedBy}
+	i := Info{Digest: d, Name: e.meta.Name, Used: e.used}
 	if e.hasPackage {
 		i.Size = e.meta.Size
 	}
