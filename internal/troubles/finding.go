@@ -74,6 +74,14 @@ func tableIndex(kind Kind) int {
 
 func (f finding) definition() *TroubleDefinition { return &Table[tableIndex(f.kind)] }
 
+// ToPrint returns the troubles that a command prints unasked: warnings and worse, and the notices about open access.
+func ToPrint(found []Trouble) []Trouble {
+	return slices.DeleteFunc(slices.Clone(found), func(t Trouble) bool {
+		i := tableIndex(t.Kind)
+		return !t.Level.AtLeast(Warning) && (i < 0 || !Table[i].Exposes)
+	})
+}
+
 // isTooRecentToBeCritical reports whether a trouble is too recent to be critical: it has lasted less than the TroubleDefinition.Delay of its kind.
 func isTooRecentToBeCritical(t Trouble, now time.Time) bool {
 	return !t.Since.IsZero() && now.Sub(t.Since) < Table[tableIndex(t.Kind)].Delay

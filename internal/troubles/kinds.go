@@ -123,6 +123,8 @@ type TroubleDefinition struct {
 	Causes []Kind // the kinds of trouble that can cause this one, the likeliest first
 	Key    string // template for Trouble.Key; if empty, the key is "KIND/SUBJECT"
 	Note   bool   // hosts report this kind about themselves, as an api.Note
+	// Exposes marks a notice about access that an upgrade has left open. It fails no check, but is printed like a warning.
+	Exposes bool
 
 	Text string
 	// Advice and Command are the remedy, unless the finding has a better one.
@@ -252,7 +254,7 @@ var Table = []TroubleDefinition{
 		Advice: "Create another token of that name, and give it to its user. The rights of this one:", Command: "token list",
 	},
 	{
-		Kind: TokenUnconfined, Level: Notice, Key: "token-unconfined/{ID}", Text: "Token {ID} of {name} is not confined.",
+		Kind: TokenUnconfined, Level: Notice, Exposes: true, Key: "token-unconfined/{ID}", Text: "Token {ID} of {name} is not confined.",
 		Advice: "Create another token, with --unconfined only if its apps need rights on a host. " +
 			"Once its user has logged in with that one, revoke this one. Its rights:",
 		Command: "token list",
@@ -445,21 +447,22 @@ var Table = []TroubleDefinition{
 		Advice: "If all hosts have the same files there, set same_on_all_hosts = true in that mount. Otherwise dismiss this notice:", Command: "dismiss {app}",
 	},
 	{
-		Kind: ExposedToWorker, Level: Notice, Text: "Worker {name} may get the secrets and volumes of {app}.",
+		Kind: ExposedToWorker, Level: Notice, Exposes: true, Text: "Worker {name} may get the secrets and volumes of {app}.",
 		Advice: `To allow that, set workers = true in the app's place block. Otherwise add require = ["worker != 'true'"] there, ` +
 			"move each copy that has data on a worker, and change the secrets. Its declaration:",
 		Command: "show {app}",
 	},
 	{
-		Kind: PortOpen, Level: Notice, Text: "{Port|Ports} {names} of {app} {admits|admit} every client, also from the internet.",
-		Advice: `Add clients = ["private"] to each such port, or ["0.0.0.0/0", "::/0"] to keep it open, and apply. That restarts nothing.`,
+		Kind: PortOpen, Level: Notice, Exposes: true, Text: "{Port|Ports} {names} of {app} {admits|admit} every client, also from the internet.",
+		Advice: `Add clients = ["private"] to each such port, or the clients of its route if that has some, and apply. ` +
+			`To keep the port open, add clients = ["0.0.0.0/0", "::/0"]. Neither restarts a copy.`,
 	},
 	{
-		Kind: RouteOpen, Level: Notice, Text: "{Route|Routes} {names} of {app} {answers|answer} every client at a private name, also from the internet.",
+		Kind: RouteOpen, Level: Notice, Exposes: true, Text: "{Route|Routes} {names} of {app} {answers|answer} every client at a private name, also from the internet.",
 		Advice: `Add clients = ["private"] to each such route, or ["0.0.0.0/0", "::/0"] to keep it open, and apply. That restarts nothing.`,
 	},
 	{
-		Kind: ImageOnHostNetwork, Level: Notice, Text: "The image of {app} listens at all addresses of its hosts, also at public ones.",
+		Kind: ImageOnHostNetwork, Level: Notice, Exposes: true, Text: "The image of {app} listens at all addresses of its hosts, also at public ones.",
 		Advice: `Add network = "own" to run, publish the ports that clients need, and apply. To keep it as it is, add network = "host", which restarts nothing.`,
 	},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},

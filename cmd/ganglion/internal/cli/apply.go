@@ -237,7 +237,7 @@ func (a *applyCmd) printAddressesAndTroubles(ctx context.Context, apps []topolog
 		printPublishedPorts(a.cli, apps, verdict)
 		printURLs(a.cli, routed, fault)
 	}
-	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.TroublesOfApps(apps), troubles.Warning)
+	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, troubles.ToPrint(verdict.TroublesOfApps(apps)), troubles.Notice)
 }
 
 // applySummary returns the summary line of a successful apply.

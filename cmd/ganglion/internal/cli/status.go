@@ -179,7 +179,7 @@ func (c *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) 
 			found = append(found, slices.DeleteFunc(verdict.TroublesOfHost(host), func(t troubles.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
 		}
 	}
-	c.cli.printTroubles(c.cli.errs, c.cli.errIsTerminal, found, troubles.Warning)
+	c.cli.printTroubles(c.cli.errs, c.cli.errIsTerminal, troubles.ToPrint(found), troubles.Notice)
 	return nil
 }
 
