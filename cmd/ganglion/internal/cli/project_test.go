@@ -194,7 +194,7 @@ func TestApplyAcceptsComposeOptions(t *testing.T) {
 			"more.yaml", "services:\n"+service("cache", "environmentt: {}"), "prod.env", "MODE=prod", "web.hcl", "")
 		first, more := filepath.Join(dir, "compose.yaml"), filepath.Join(dir, "more.yaml")
 		expect(t, m, exitUsage, "add --accept environmentt", "", "apply "+first+" "+more)
-		expect(t, m, 0, `"prod"`, "", "apply -f "+first+" -f "+more+" --accept environmentt --profile admin --env-file "+dir+"/prod.env")
+		expect(t, m, 0, `"prod"`, "", "apply --verbose -f "+first+" -f "+more+" --accept environmentt --profile admin --env-file "+dir+"/prod.env")
 		expect(t, m, 0, "apply --prune removes them: shop-cache\n", "", "apply "+first)
 		expect(t, m, exitChanges, "- app shop-cache", "", "plan --prune "+first)
 		expect(t, m, 0, "- app shop-cache", "", "apply --prune "+first)
