@@ -144,6 +144,14 @@ app "job" {
     artifact = "/opt/pkg"
     command  = ["./run", "once"]
   }
+}
+app "forks" {
+  run {
+    artifact = "/opt/pkg"
+    command  = ["/bin/sh", "-c", "setpriv --reuid 2 --regid 2 --clear-groups sleep 1000000; exit 1"]
+    user     = "root"
+  }
+  check "exec" { command = ["/bin/sh", "-c", "setpriv --reuid 2 --regid 2 --clear-groups cat $PWD/.env"] }
 }`)
 			a.checkOnlyCopiesReadTheirFiles()
 			a.must("ganglion", "run", "web", "--", "./run", "once")
@@ -156,6 +164,9 @@ app "job" {
 					t.Errorf("the user of %s reads a marked file: %t before the stop, %t after it", app, before, after)
 				}
 				a.must("ganglion", "start", app)
+			}
+			if a.must("ganglion", "stop", "forks"); a.readsMarkedFile(asUser("2")...) {
+				t.Error("the user to whom a stopped copy has switched reads a marked file")
 			}
 			a.back("web", a.shoot("web"))
 			a.checkOnlyCopiesReadTheirFiles()

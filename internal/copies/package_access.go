@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
@@ -68,6 +70,34 @@ func (r *runner) openPackage(ctx context.Context) error {
 	return nil
 }
 
+// switchedUsers holds the grants of the users to whom a copy of root has switched.
+type switchedUsers struct {
+	grants   []artifact.Grant
+	wasReady bool // the copy was ready at the last look
+}
+
+// admitSwitchedUsers lets the users to whom a starting copy of root has switched read its package, as the workers of nginx
+// must. They keep that right until the copy stops.
+func (r *runner) admitSwitchedUsers(st workload.Status) {
+	starting := !st.Ready || !r.switched.wasReady
+	if r.switched.wasReady = st.Ready; !starting || st.Instance == nil || r.access.user == "" || !syntax.IsRootUser(r.access.user) {
+		return
+	}
+
+	known := len(r.switched.grants)
+	for _, user := range program.UsersOfProcessTree(st.Instance.Pid) {
+		if grant := (artifact.Grant{Path: r.access.dir, Reader: artifact.Reader(user)}); user.UID != 0 && !slices.Contains(r.switched.grants, grant) {
+			r.switched.grants = append(r.switched.grants, grant)
+		}
+	}
+	if len(r.switched.grants) == known {
+		return
+	}
+	if err := r.m.cfg.PackageGrants.SetGrants(r.id.String(), slices.Clone(r.switched.grants)...); err != nil {
+		r.m.log.Warn("open the package to the users of a copy", "copy", r.id.String(), "error", err)
+	}
+}
+
 // reserveUserWhileWaiting takes the slow part of openPackage out of the first start of a copy that waits anyway, as for
 // its package. Under systemd, the reservation starts a unit.
 func (r *runner) reserveUserWhileWaiting(ctx context.Context, assigned copyAssignment) {
@@ -78,7 +108,7 @@ func (r *runner) reserveUserWhileWaiting(ctx context.Context, assigned copyAssig
 
 // closePackage revokes the grant of a copy that does not run.
 func (r *runner) closePackage() {
-	r.access, r.secrets.holdsUser = packageAccess{}, false
+	r.access, r.switched, r.secrets.holdsUser = packageAccess{}, switchedUsers{}, false
 	if err := r.m.cfg.PackageGrants.SetGrants(r.id.String()); err != nil {
 		r.m.log.Warn("close the package of a copy", "copy", r.id.String(), "error", err)
 	}

@@ -36,6 +36,7 @@ type runner struct {
 	secrets    secretFiles
 	files      writtenFiles
 	access     packageAccess
+	switched   switchedUsers
 	scratch    scratchFiles
 	net        copyNet
 	dumpLoad   dumpLoader
@@ -266,6 +267,7 @@ func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
 		return out.Wake
 	}
 
+	r.admitSwitchedUsers(r.sup.Status())
 	r.saveState()
 	if state := r.sup.Status().State; r.handle == nil && (state == workload.StateStopped || state == workload.StateFailed) {
 		r.releaseUser(ctx)
