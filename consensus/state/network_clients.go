@@ -45,9 +45,12 @@ func PrivateRangesWith(setting string) intent.Clients {
 	return BuiltInPrivateRanges + " " + intent.Clients(strings.ReplaceAll(setting, ",", " "))
 }
 
+// RestrictsPorts reports whether the mesh's level lets hosts restrict the clients of ports.
+func (s *State) RestrictsPorts() bool { return s.level >= WriterLevel }
+
 // KeptOpenOf returns the ports and routes of an app that admit every client only because they were declared below WriterLevel.
 func (s *State) KeptOpenOf(a App) (open topology.KeptOpen) {
-	if s.level >= WriterLevel {
+	if s.RestrictsPorts() {
 		return a.KeptOpen
 	}
 
@@ -66,7 +69,7 @@ func (s *State) KeptOpenOf(a App) (open topology.KeptOpen) {
 
 // LeavesMoreOpen reports whether declaring the apps would leave a further port or route open, because of the mesh's level.
 func (s *State) LeavesMoreOpen(declared []intent.App) bool {
-	return s.level < WriterLevel && slices.ContainsFunc(declared, func(spec intent.App) bool {
+	return !s.RestrictsPorts() && slices.ContainsFunc(declared, func(spec intent.App) bool {
 		stored, _ := s.App(spec.Name)
 		stored.KeptOpen = s.KeptOpenOf(stored)
 		return !sameEncoding(stored.keptOpenAfter(spec), s.KeptOpenOf(App{Spec: spec}))

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/statetest"
 )
@@ -29,6 +30,7 @@ func TestPortAdmitsTheAddressesThatAreInAllItsLists(t *testing.T) {
 
 func TestMembersReachHostsOnlyWhenAPortNeedsThem(t *testing.T) {
 	w := statetest.NewWorld(t)
+	w.Must(state.Command{SetLevel: &state.RaiseFeatureLevel{Level: state.Level}})
 	w.Enrol("h1", "h2")
 	web := statetest.NewApp("web", 1, statetest.Declaring(map[string]intent.Port{"http": {}}))
 	other := statetest.NewApp("other", 1, func(a *intent.App) { a.After = []string{"web"} })

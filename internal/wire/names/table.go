@@ -196,7 +196,7 @@ func Build(state *state.State, reports map[string]Reported, previous Table) Tabl
 		addPerCopyAddresses(t, state, a)
 	}
 	addStillReferencedAddrs(t, state, apps)
-	if t.Members = previous.Members; len(t.Apps) > 0 {
+	if t.Members = previous.Members; len(t.Apps) > 0 && state.RestrictsPorts() {
 		t.Members = buildMembers(state, apps, reports, previous.Members)
 	}
 	return t

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +28,11 @@ func TestReportsKeepTheJSONOfTheLastRelease(t *testing.T) {
 // sentOnlyOnRequest holds the keys that release 0.6 lacks. A host sends one only if the leader asks for it, which a leader of 0.6 cannot.
 var sentOnlyOnRequest = map[string]bool{
 	"compared": true, // asked for by names.MonitoredRollout.Compares
+	"sources":  true, // asked for by names.Table.Members
 }
+
+// noLongerSent matches the optional keys of release 0.6 that this release ignores.
+var noLongerSent = regexp.MustCompile(`,\s*"public": ?"[^"]*"`)
 
 // checkJSON checks that value encodes to the named file, in any order of keys, and that the file decodes to value.
 func checkJSON[T any](t *testing.T, name string, value T) {
@@ -40,6 +45,7 @@ func checkJSON[T any](t *testing.T, name string, value T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	golden = noLongerSent.ReplaceAll(golden, nil)
 
 	if !reflect.DeepEqual(decode[any](t, sent), decode[any](t, golden)) {
 		t.Errorf("%s is sent as\n%s", name, sent)
