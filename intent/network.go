@@ -45,6 +45,17 @@ func (r Run) WithImplicitHostNetwork() Run {
 // OmitsNetwork reports whether r has an image and names no network. In a stored app that means the host's network.
 func (r Run) OmitsNetwork() bool { return r.Network == "" && (r.Image != "" || r.Build != nil) }
 
+// WithExplicitHostNetwork returns stored declarations with NetworkHost written out, so that they mean the same to another mesh.
+func (in Intents) WithExplicitHostNetwork() Intents {
+	in.Apps = slices.Clone(in.Apps)
+	for i := range in.Apps {
+		if in.Apps[i].Run.OmitsNetwork() {
+			in.Apps[i].Run.Network = NetworkHost
+		}
+	}
+	return in
+}
+
 // asNew returns the app as a mesh that does not know it would store it.
 func (a App) asNew() App {
 	if a.Run.OmitsNetwork() {

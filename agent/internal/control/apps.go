@@ -170,7 +170,7 @@ func (ctl *Control) getIntents(ctx context.Context, tx *transaction, q IntentsQu
 func intentsMatchingQuery(caller rights.Caller, st *state.State, q IntentsQuery) (intent.Intents, error) {
 	name, version := q.Name, q.Version
 	if name == "" {
-		return caller.VisibleIntents(st.DeclarationsInSet(q.Set)), nil
+		return caller.VisibleIntents(st.DeclarationsInSet(q.Set)).WithExplicitHostNetwork(), nil
 	}
 	if err := caller.CheckCovers("show", name); err != nil {
 		return intent.Intents{}, err
@@ -206,7 +206,7 @@ func intentsMatchingQuery(caller rights.Caller, st *state.State, q IntentsQuery)
 			return intent.Intents{}, api.Errorf(api.CodeNotFound, "find version %q of app %s: it is not kept; ganglion history %s lists those that are", version, name, name)
 		}
 	}
-	return intent.Intents{Apps: []intent.App{spec}}, nil
+	return intent.Intents{Apps: []intent.App{spec}}.WithExplicitHostNetwork(), nil
 }
 
 // allCopiesDone reports whether copy n of an app, or each copy if n is nil, has ended for good and is not stopped.

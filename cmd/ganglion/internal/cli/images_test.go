@@ -21,6 +21,7 @@ import (
 	"github.com/creack/pty"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -202,7 +203,7 @@ func TestValidateReadsOnlyLocalImages(t *testing.T) {
 func imageAgent(t *testing.T, mesh api.Images, packages ...api.Artifact) *fakeAgent {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/images", mesh)
-	f.answer("GET /v1/sets", api.Sets{Deployed: &api.Deployed{}, Images: &mesh})
+	f.answer("GET /v1/sets", api.Sets{Level: state.Level, OwnNetworks: true, Deployed: &api.Deployed{}, Images: &mesh})
 	f.answer("GET /v1/artifacts", packages)
 	f.answer("PUT /v1/artifacts/{digest}", api.ArtifactSpread{})
 	f.answer("POST /v1/artifacts/{digest}/spread", api.ArtifactSpread{})

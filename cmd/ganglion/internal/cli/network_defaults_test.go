@@ -15,7 +15,7 @@ import (
 func TestImageGetsItsOwnNetworkUnlessItHasAnother(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 35}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
-		pushed(t, m, savedImage(t, native(image.Config{})), "shop", "4")
+		pushed(t, m, savedImage(t, native(image.Config{})), "shop", "")
 		expect(t, m, 0, "", imageApp("new", "shop", ""), "apply -")
 		expect(t, m, 0, `network = "own"`, "", "show new")
 
@@ -41,7 +41,7 @@ func TestLinkWithoutEncryptionIsARiskToAccept(t *testing.T) {
 	}
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 35, Inspect: inspect}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
-		pushed(t, m, savedImage(t, native(image.Config{})), "shop", "4")
+		pushed(t, m, savedImage(t, native(image.Config{})), "shop", "")
 		web := imageApp("web", "shop", "")
 		expect(t, m, exitFailed, "--accept plain-link", web, "plan -")
 		expect(t, m, exitFailed, "the kernel lacks WireGuard on h2", web, "apply --yes -")

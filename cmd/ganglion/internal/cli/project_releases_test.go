@@ -90,6 +90,7 @@ func (p storedProject) declare(release, set string) {
 	if err := json.Unmarshal([]byte(p.read(release+".json")), &req.Intents); err != nil {
 		p.t.Fatal(err)
 	}
+	req.Intents = req.Intents.WithExplicitHostNetwork() // the default of that release
 
 	expect(p.t, p.m, 0, "", imageApp("resolved", "site", ""), "apply -")
 	resolved := p.declared()["resolved"].Run

@@ -221,6 +221,7 @@ func TestComposeProjectLeavesASimilarAppFromHCLAlone(t *testing.T) {
   run {
     image   = "site"
     command = ["sleep"]
+    network = "host"
     env     = { A = "1", B = "2", C = "3", D = "4" }
   }
 }`

@@ -18,9 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 )
 
@@ -95,9 +93,6 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 			Platforms: []image.Platform{{Arch: "amd64", Layers: []image.Layer{{Digest: sumOf("")}}, Config: image.Config{Cmd: []string{"x"}}}},
 		}.Encode()
 		f.answer("GET /v1/images/{digest}", api.ImageContent{Image: content})
-		f.answer("GET /v1/sets", api.Sets{Level: state.Level, OwnNetworks: true})
-		f.answer("GET /v1/intents", intent.Intents{})
-		f.answer("GET /v1/secrets", []api.Secret{})
 		f.answer("GET /v1/apps/{app}/history", history)
 		asked.Store(0)
 		path := writeFile(t, filepath.Join(t.TempDir(), "compose.yaml"), file+"}\nvolumes: {d: }\n")
