@@ -58,7 +58,8 @@ func (h *host) storeImage(t *testing.T, name string, layer []byte) intent.App {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return intent.App{Name: name, Count: new(0), Run: intent.Run{Image: name + ":1", Digest: h.store(t, content), Layers: im.Layers()}}
+	run := intent.Run{Image: name + ":1", Digest: h.store(t, content), Layers: im.Layers(), Network: intent.NetworkHost}
+	return intent.App{Name: name, Count: new(0), Run: run}
 }
 
 func checkImage(t *testing.T, c *wire.Client, app intent.App) error {

@@ -144,7 +144,8 @@ func applyImage(b *testing.B, r *rig.Rig, archive string) (took time.Duration, c
 	file := r.Hosts[0].File("image.hcl", fmt.Sprintf(`app "large" {
   per_host = true
   run {
-    image = %q
+    image   = %q
+    network = "host"
   }
   stop {
     delay = "1ms"

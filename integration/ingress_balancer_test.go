@@ -32,8 +32,7 @@ func TestIngressBehindABalancer(t *testing.T) {
   route "www.test.internal" { redirect = "shop.test.internal" }
   route "office.test.internal" { clients = [%q] }`, lan.Addr)))
 	out, warnings, code := h1.CLI("apply", file)
-	if code != 0 || !strings.Contains(warnings, "shop.test.internal also answers at 203.0.113.1") ||
-		strings.Contains(warnings, "office") || strings.Contains(out, "internal:8443") {
+	if code != 0 || strings.Contains(out, "internal:8443") {
 		t.Fatalf("apply: exit %d\n%s%s", code, out, warnings)
 	}
 	if !strings.Contains(warnings, "web.test.internal leads to the service address of web") {
@@ -53,6 +52,7 @@ func TestIngressBehindABalancer(t *testing.T) {
 		{lan, "www.test.internal", secure + "/a?b", "location: https://shop.test.internal/a?b\r"},
 		{lan, "office.test.internal", secure + "/health", " 200"},
 		{h2, "office.test.internal", secure + "/health", " 403"},
+		{h1, "shop.test.internal", "https://203.0.113.1:8443/health", " 403"}, // from a public address
 	} {
 		args := []string{"-q", "-sSik", "--noproxy", "*", "-H", "Host: " + c.name, c.url}
 		if c.from == h2 {

@@ -32,7 +32,7 @@ var liveEdits = map[string][]string{
 	"live-tenants": {
 		`"/etc/tenants"`, `now.Host("h1").Label("list")`,
 		"m.Pin(site)", `m.Pin(site)
-		image := intent.Run{Image: "./static.tar", Env: map[string]string{"PORT": "${port.http}"}}
+		image := intent.Run{Image: "./static.tar", Network: intent.NetworkHost, Env: map[string]string{"PORT": "${port.http}"}}
 		if m.Pin(image); now.App("site-eve").Exists() {
 			m.App(intent.App{Name: "image", Run: image, Ports: map[string]intent.Port{"http": {}}})
 		}`,

@@ -127,8 +127,9 @@ app "packed" {
 func reachesAppsOfHosts(t *testing.T, h1 *rig.Host, n *paths.Net, image string) {
 	h1.Must("apply", "--set", "shop", h1.File("plain.hcl", fmt.Sprintf(`app "plain" {
   run {
-    image = %q
-    env   = { PORT = "${port.http}" }
+    image   = %q
+    network = "host"
+    env     = { PORT = "${port.http}" }
   }
   port "http" {}
   check "tcp" {}

@@ -82,7 +82,8 @@ func (a *app) declare(t *testing.T, update string) {
 	}
 	a.file = a.Leader.write(t, a.name+".hcl", fmt.Appendf(nil, `app %q {
   run {
-    image = %q
+    image   = %q
+    network = "host"
     %s
   }
   stop {

@@ -21,7 +21,10 @@ import (
 
 // siteHCL declares nginx, which starts as root and serves as www-data, and a plain program.
 const siteHCL = `app "site" {
-  run { image = "./nginx.tar" }
+  run {
+    image   = "./nginx.tar"
+    network = "host"
+  }
   port "http" { static = 8088 }
   secret "pw" { on_change = "none" }
   file "/etc/nginx/nginx.conf" {
@@ -78,6 +81,7 @@ const sharedHCL = `app "lender" {
 app "early" {
   run {
     image   = "./nginx.tar"
+    network = "host"
     command = ["sleep", "3600"]
     expose  = false
     user    = "65534"
@@ -158,7 +162,7 @@ func Files(t *testing.T, m Mesh) {
 	l.ganglion(t, "drain", m.Leader.Name, "--yes")
 	setSecret("first\x00\xffvalue")
 
-	contains(t, l.ganglion(t, "apply", file), "file /etc/nginx/port.conf\n      +listen ${port.http};\n", "added    index.html")
+	contains(t, l.ganglion(t, "apply", "--verbose", file), "file /etc/nginx/port.conf\n      +listen ${port.http};\n", "added    index.html")
 	s.serves(t, "/", "first page\n", "/private.html", "mode 0600", "/empty", "", "/word", "one", "/pw", "first\x00\xffvalue", "/data/changed", "1")
 	s.plainSays(t, `cat $CONF/conf/copy /mnt/index.html $CONF/pw; echo mine | tee $CONF/notes $STATE_DIR/edited`, "copy 0\nfirst page\nfirst\x00\xffvalue")
 	s.ask(t, http.MethodPut, "/data/edited", "mine")

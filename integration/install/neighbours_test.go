@@ -95,7 +95,7 @@ func deployStreet(t *testing.T) *street {
 		Ganglion: func(args ...string) string { return a.must(append([]string{"ganglion"}, args...)...) },
 		File:     func(name, content string) string { a.write("/root/"+name, content, 0o644); return "/root/" + name },
 	})
-	applyOn(a, staticApp(a, "front", `user = "1000"`, "port \"http\" { static = 9090 }\nroute \"front.test\" { tls = \"off\" }"))
+	applyOn(a, staticApp(a, "front", "user = \"1000\"\nnetwork = \"host\"", "port \"http\" { static = 9090 }\nroute \"front.test\" { tls = \"off\" }"))
 	return s
 }
 

@@ -32,7 +32,7 @@ func TestVolumeFilesSurviveAUserChangeAndDetachingNeedsConfirmation(t *testing.T
 			a := agent{Host: Boot(t, Options{Disk: dataDir}), t: t}
 			startPackagedAgent(t, a.Host, "--driver", driver)
 			a.CopyIn(t, images.Archive(t, "redis"), "/tmp/image.tar", 0o644)
-			const image = "image = \"./image.tar\"\nexpose = false\n"
+			const image = "image = \"./image.tar\"\nnetwork = \"host\"\nexpose = false\n"
 			for app, c := range map[string]struct {
 				run   string
 				users [2]string

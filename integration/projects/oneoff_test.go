@@ -123,6 +123,7 @@ func checkRootOff(m *mesh) {
 	m.feed(strings.NewReader(`app "user" {
   run {
     image   = "redis"
+    network = "host"
     user    = "redis"
     command = ["sleep", "1000"]
   }

@@ -116,7 +116,7 @@ func (m *mixedMesh) runImages() {
 	if err != nil {
 		m.Fatal(err)
 	}
-	run := fmt.Sprintf("image = %q\ncommand = [\"/busybox\", \"sleep\", \"86403\"]", images.FromFiles(m, "arm64", map[string][]byte{"/busybox": busybox}))
+	run := fmt.Sprintf("image = %q\nnetwork = \"host\"\ncommand = [\"/busybox\", \"sleep\", \"86403\"]", images.FromFiles(m, "arm64", map[string][]byte{"/busybox": busybox}))
 	m.apply(fmt.Sprintf("app \"boxed\" {\nrun {\n%s\nnetwork = \"none\"\n}\n}\n", run))
 
 	inside := func(script string) string {

@@ -93,7 +93,7 @@ func (h host) checkLimits() {
 		{"program", "", shell(once + "exec " + eat)},
 		{"child", "", shell(once + eat + "; exit $?")},
 		{"singleton", "singleton = true", shell(once + "exec " + eat)},
-		{"image", "", shell(once+"exec "+eat) + "\nimage = \"./image.tar\""},
+		{"image", "", shell(once+"exec "+eat) + "\nimage = \"./image.tar\"\nnetwork = \"host\""},
 		{"job", "once = true\nrestart { limit = 0 }", shell("exec " + eat)},
 	} {
 		h.apply(app(c.name, c.fields, c.run))

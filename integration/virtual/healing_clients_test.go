@@ -264,7 +264,7 @@ func (c *clients) viaIngress(ctx context.Context, v *visitor, app, path string) 
 	if path == "/form" {
 		method = http.MethodPost
 	}
-	r, answer := httptest.NewRequestWithContext(ctx, method, "http://"+app+".test"+path, nil), httptest.NewRecorder()
+	r, answer := httptest.NewRequestWithContext(ctx, method, "http://"+app+".example.com"+path, nil), httptest.NewRecorder()
 	r.RemoteAddr = fmt.Sprintf("192.0.2.%d:40000", v.number)
 	c.mu.Lock()
 	r.Header.Set("Cookie", v.cookie)

@@ -28,7 +28,7 @@ const (
 func healingApps(h healingHistory) []intent.App {
 	routed := func(name string, count int, hasCheck bool) intent.App {
 		a := served(name, count)
-		a.Routes = []intent.Route{{Name: name + ".test", Port: "http", TLS: intent.TLSOff, Sticky: name == "shop"}}
+		a.Routes = []intent.Route{{Name: name + ".example.com", Port: "http", TLS: intent.TLSOff, Sticky: name == "shop"}}
 		if hasCheck {
 			a.Checks = []intent.Check{{Type: intent.CheckHTTP, Path: "/health"}}
 		}
