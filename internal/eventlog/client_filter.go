@@ -32,7 +32,7 @@ const (
 // copyToClient copies what nats-server sends to a client. Unless seesText is set, it removes the free text of each event.
 func copyToClient(client io.Writer, pipe io.Reader, seesText *atomic.Bool) error {
 	in, out := bufio.NewReaderSize(pipe, copyBufferSize), bufio.NewWriterSize(client, copyBufferSize)
-	defer out.Flush()
+	defer func() { _ = out.Flush() }() // the connection ends anyway
 	for !seesText.Load() {
 		line, err := in.ReadString('\n')
 		if err != nil {
@@ -134,7 +134,7 @@ func rewriteJSON[T any](body []byte, change func(*T)) []byte {
 // nats-server cannot read it differently.
 func (c *ServerConfig) copyFromAnonymous(pipe io.Writer, client io.Reader) error {
 	in, out := bufio.NewReaderSize(client, 2*server.MAX_CONTROL_LINE_SIZE), bufio.NewWriterSize(pipe, copyBufferSize)
-	defer out.Flush()
+	defer func() { _ = out.Flush() }() // the connection ends anyway
 	for {
 		line, err := in.ReadSlice('\n')
 		if err != nil {
