@@ -20,9 +20,9 @@ func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 
 // uidReservations implements secretfiles.Users.
 //
-// With DynamicUser=, systemd allocates a uid only while some unit of that user is active. But secret files must be chowned
-// before the copy starts, and the uid must not go to another service while they exist. To hold the uid for that long, the
-// driver keeps a placeholder unit with the same user active.
+// With DynamicUser=, systemd allocates a uid only while some unit of that user is active. But the user must get its secret
+// files and its package before the copy starts, and the uid must not go to another service while it has them. To hold the uid
+// for that long, the driver keeps a placeholder unit with the same user active.
 type uidReservations struct {
 	bus *bus
 	tag string
@@ -42,14 +42,14 @@ func (r uidReservations) Reserve(ctx context.Context, spec workload.Spec) (uid, 
 
 	name := program.PrivateUser(spec.ID.App)
 	if err := r.reserveUser(ctx, spec, name); err != nil {
-		return 0, 0, fmt.Errorf("reserve user %s for the secrets of %s: %w", name, spec.ID, err)
+		return 0, 0, fmt.Errorf("reserve user %s for %s: %w", name, spec.ID, err)
 	}
 	var id uint32
 	if err := r.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
 		if spec.User = name; checkUser(name) == nil { // systemd allocates no dynamic uid if a regular account of that name exists
 			return hostUser(spec)
 		}
-		return 0, 0, fmt.Errorf("look up user %s for the secrets of %s: %w", name, spec.ID, err)
+		return 0, 0, fmt.Errorf("look up user %s for %s: %w", name, spec.ID, err)
 	}
 	return int(id), int(id), nil
 }
@@ -72,7 +72,7 @@ func (r uidReservations) reserveUser(ctx context.Context, spec workload.Spec, us
 		return err
 	}
 	result, svc, err := newOneShotUnit(r.bus, unit).run(ctx, []property{
-		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
+		prop("Description", "ganglion user of "+spec.ID.String()),
 		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
 		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),
 	})
@@ -92,7 +92,7 @@ func hostUser(spec workload.Spec) (uid, gid int, err error) {
 	if err != nil {
 		return 0, 0, &workload.StartError{
 			ID:  spec.ID,
-			Err: fmt.Errorf("give the secrets to user %q: no such user; create it on this host or leave run.user out", spec.User),
+			Err: fmt.Errorf("run as user %q: no such user; create it on this host or leave run.user out", spec.User),
 		}
 	}
 	uid, err1 := strconv.Atoi(u.Uid)
