@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
@@ -113,9 +114,11 @@ func (w *world) deploy() {
 	}
 	w.answers["Value of restic-password"] = strings.Repeat(backupPassword+"\r", 2)
 	w.answers["Value of s3-key"] = strings.Repeat(w.s3.Env["AWS_SECRET_ACCESS_KEY"]+"\r", 2)
-	for _, line := range commands {
+	for _, line := range commands[:4] {
 		w.works(line)
 	}
+	rig.AllowPlainLink(func(args ...string) string { return w.works("ganglion " + strings.Join(args, " ")) })
+	w.works(commands[4])
 }
 
 // serves waits until each host gives the page of the drill to curl, with the CA's certificate.
