@@ -103,11 +103,12 @@ func deployBeside(t *testing.T, release nspawn.Debian, w wall) *walled {
 	}
 	m.mesh()
 	m.untouched(a)
+	rig.AllowPlainLink(a.command)
 
 	a.CopyIn(t, images.Archive(t, "static"), "/root/static.tar", 0o644)
 	m.net = paths.Deploy(t, paths.Mesh{
 		H1: machines[0], H2: machines[1], LAN: machines[2], Image: "/root/static.tar", Firewalled: true,
-		Ganglion: func(args ...string) string { return a.must(append([]string{"ganglion"}, args...)...) },
+		Ganglion: a.command,
 		File:     func(name, content string) string { a.write("/root/"+name, content, 0o644); return "/root/" + name },
 	})
 	return m

@@ -99,6 +99,12 @@ func (h *host) must(argv ...string) string {
 	return out
 }
 
+// command runs a command of ganglion on the host, and fails the test on an error.
+func (h *host) command(args ...string) string {
+	h.t.Helper()
+	return h.must(append([]string{"ganglion"}, args...)...)
+}
+
 // write makes a file on the host.
 func (h *host) write(path, text string, mode os.FileMode) {
 	h.t.Helper()

@@ -87,12 +87,13 @@ func deployStreet(t *testing.T) *street {
 	a, b := bootNeighbour(t, at[0].Netns(), at[0].Addr, startNetworkd), bootNeighbour(t, at[1].Netns(), at[1].Addr, startNetworkManager)
 	s.deb, s.spare = &deb{T: t, a: a, b: b}, []paths.Place{{Netns: at[3].Netns()}, {Netns: at[4].Netns()}}
 	s.mesh()
+	rig.AllowPlainLink(a.command)
 	machine := func(i int, name string) paths.Machine {
 		return paths.Machine{Name: name, Netns: at[i].Netns(), Addr: at[i].Addr}
 	}
 	s.net = paths.Deploy(t, paths.Mesh{
 		H1: machine(0, a.Name), H2: machine(1, b.Name), LAN: machine(2, ""), Image: "/root/static.tar",
-		Ganglion: func(args ...string) string { return a.must(append([]string{"ganglion"}, args...)...) },
+		Ganglion: a.command,
 		File:     func(name, content string) string { a.write("/root/"+name, content, 0o644); return "/root/" + name },
 	})
 	applyOn(a, staticApp(a, "front", "user = \"1000\"\nnetwork = \"host\"", "port \"http\" { static = 9090 }\nroute \"front.test\" { tls = \"off\" }"))

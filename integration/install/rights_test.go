@@ -48,7 +48,7 @@ func TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker(t *testing.T) {
 		h.must("sh", "-ec", "dpkg --force-confold --install /tmp/ganglion.deb </dev/null")
 	}
 	voter.must("ganglion", "init")
-	rig.AllowPlainLink(func(args ...string) string { return voter.must(append([]string{"ganglion"}, args...)...) })
+	rig.AllowPlainLink(voter.command)
 	worker.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create", "--role", "worker"))
 	voter.hostsAlive(2)
 

@@ -116,8 +116,8 @@ func (m *mixedMesh) runImages() {
 	if err != nil {
 		m.Fatal(err)
 	}
-	run := fmt.Sprintf("image = %q\nnetwork = \"host\"\ncommand = [\"/busybox\", \"sleep\", \"86403\"]", images.FromFiles(m, "arm64", map[string][]byte{"/busybox": busybox}))
-	m.apply(fmt.Sprintf("app \"boxed\" {\nrun {\n%s\nnetwork = \"none\"\n}\n}\n", run))
+	run := fmt.Sprintf("image = %q\nnetwork = \"none\"\ncommand = [\"/busybox\", \"sleep\", \"86403\"]", images.FromFiles(m, "arm64", map[string][]byte{"/busybox": busybox}))
+	m.apply(fmt.Sprintf("app \"boxed\" {\nrun {\n%s\n}\n}\n", run))
 
 	inside := func(script string) string {
 		return m.admin.Must("exec", "boxed", "--", "/busybox", "sh", "-c", script+" 2>&1; true")
