@@ -2,8 +2,6 @@ package copies
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"os"
 	"slices"
 	"strconv"
@@ -119,9 +117,8 @@ func (r *runner) closePackage() {
 func (r *runner) releaseUser(ctx context.Context) {
 	r.closePackage()
 	if len(r.assignment.app.Files) > 0 {
-		r.files = writtenFiles{} // the next start gives the directory to its user again
-		err := os.Lchown(r.m.cfg.appFilesDir(r.id).DirectAccessDir(), os.Geteuid(), os.Getegid())
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.files = writtenFiles{} // the next start opens the directory again
+		if err := r.m.cfg.appFilesDir(r.id).Close(); err != nil {
 			r.m.log.Warn("close the files of a copy", "copy", r.id.String(), "error", err)
 		}
 	}

@@ -118,6 +118,14 @@ func (d FilesDir) Write(ctx context.Context, items []DeclaredFile, user Owner, r
 	return nil
 }
 
+// Close shuts the copy's user out until the next Write. The files keep their owner, which SaveChanges reads.
+func (d FilesDir) Close() error {
+	if err := os.Chmod(string(d), 0o700); !errors.Is(err, fs.ErrNotExist) { //nolint:gosec // a directory
+		return err
+	}
+	return nil
+}
+
 // removeUnwantedEntries deletes the entries of a directory that the keep callback rejects. If a rejected subdirectory
 // contains one of keptPaths, it is cleaned recursively instead. Entries are matched as pathPrefix/NAME.
 func removeUnwantedEntries(parent *os.Root, dir, pathPrefix string, keep func(string) bool, keptPaths []string) error {
