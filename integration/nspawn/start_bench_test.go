@@ -11,6 +11,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
+const stampApp = `app %q {
+  run {
+    artifact = "/opt/pkg"
+    command  = ["./stamp"]
+  }
+  stop { delay = "1ms" }
+  update { healthy_for = "100ms" }
+}
+`
+
 // BenchmarkStartOfPackageBesideRelease measures the time from a command to the first instruction of a copy that runs from a
 // package under systemd. The current build and the last release take turns, each on its own host.
 func BenchmarkStartOfPackageBesideRelease(b *testing.B) {
@@ -29,8 +39,8 @@ func BenchmarkStartOfPackageBesideRelease(b *testing.B) {
 		app := fmt.Sprint("app", n)
 		for side, a := range sides {
 			a.writeFile("/opt/pkg/version", app, 0o644)
-			file := a.file(fmt.Sprintf("app %q {\n  run {\n    artifact = \"/opt/pkg\"\n    command = [\"./stamp\"]\n  }\n}\n", app))
-			applies[side] = append(applies[side], a.timeToFirstInstruction(app, "apply", file))
+			file := a.file(fmt.Sprintf(stampApp, app))
+			applies[side] = append(applies[side], a.timeToFirstInstruction(app, "apply", "--detach", file))
 			a.must("ganglion", "stop", app)
 			starts[side] = append(starts[side], a.timeToFirstInstruction(app, "start", app))
 			a.must("ganglion", "stop", app)
