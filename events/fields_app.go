@@ -81,7 +81,7 @@ type AppFenced struct {
 
 // AppNeedsHuman: automatic recovery of the copy has given up for now.
 type AppNeedsHuman struct {
-	Reason   string `json:"reason" show:"sentence"` // what failed and what was tried
+	Reason   string `json:"reason" show:"sentence"` // the failure, and the attempts to recover
 	Restarts int    `json:"restarts,omitempty"`     // restarts within the window
 	RunEnded bool   `json:"run_ended,omitempty"`    // true if the leader, and not the host of the copy, reports the end of a job's run
 }

@@ -144,7 +144,7 @@ type IntentRemoved struct {
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting" show:"all"`        // what has changed. Settings of "ganglion mesh set" appear under their own names: rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu. The other values are image (the digest behind an image name), gossip_key, authority (the root certificate of the mesh's CA, as a digest), tokens, live (a live program was applied, paused, resumed or deleted), secret (a secret's current version), signatures (whether packages must be signed) and keys (the trusted signing keys)
+	Setting string `json:"setting" show:"all"`        // what has changed. Settings of "ganglion mesh set" appear under their own names: rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, private_ranges, copy_range, link, link_port and link_mtu. The other values are image (the digest behind an image name), gossip_key, authority (the root certificate of the mesh's CA, as a digest), tokens, live (a live program was applied, paused, resumed or deleted), secret (a secret's current version), signatures (whether packages must be signed) and keys (the trusted signing keys)
 	From    string `json:"from,omitempty" show:"all"` // old value; for keys, the removed key and its name; for tokens, the token's old state
 	To      string `json:"to,omitempty" show:"all"`   // new value, such as an added key, a token's new state or a key rotation's new phase
 	By      string `json:"by,omitempty" show:"all"`   // who changed it

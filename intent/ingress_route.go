@@ -180,7 +180,7 @@ func (r Route) check(f field, a App) {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
 
-	r.Clients.check(f.at("clients"))
+	r.Clients.checkAllowedAddresses(f.at("clients"))
 	if r.Redirect != "" {
 		f.at("redirect").failIf(checkDNSName(r.Redirect))
 		if r.Redirect == r.Name {

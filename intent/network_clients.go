@@ -58,7 +58,7 @@ func (c Clients) normalized() Clients {
 	return cmp.Or(Clients(strings.Join(strings.Fields(string(c)), " ")), c)
 }
 
-func (c Clients) check(f field) {
+func (c Clients) checkAllowedAddresses(f field) {
 	switch list := strings.Fields(string(c)); {
 	case c != "" && len(list) == 0:
 		f.fail("it names no network; name one, or leave it out")

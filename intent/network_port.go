@@ -132,7 +132,7 @@ func checkPorts(f field, ports map[string]Port, r Run) {
 			at.at("protocol").checkOneOf(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
 		}
 		checkScrape(at.at("scrape"), p)
-		p.Clients.check(at.at("clients"))
+		p.Clients.checkAllowedAddresses(at.at("clients"))
 
 		for _, other := range names[:i] {
 			switch o := ports[other]; {

@@ -39,7 +39,7 @@ func (a App) withoutStoredRollback() App {
 	return a
 }
 
-// appAtWriterLevel returns an app of a mesh below WriterLevel in the form of that level, in which it keeps what it had.
+// appAtWriterLevel migrates a stored app to WriterLevel. The app keeps its open ports and routes, and its workers.
 func (s *State) appAtWriterLevel(a App) App {
 	a.KeptOpen = s.KeptOpenOf(a)
 	return a.withoutStoredRollback().withKeptWorkers(s)

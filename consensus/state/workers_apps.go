@@ -75,7 +75,7 @@ func (e *AppEntry) ruleAgainstWorker(s *State, host string) string {
 		return rule
 	}
 
-	// The place block decides. Only a worker's name and LabelWorker are not the worker's own word.
+	// The place block decides. Only the host's name and LabelWorker count, because a worker can claim any other label.
 	if named := spec.NamedHosts(e.Spec.Place); len(named) > 0 && !slices.Contains(named, host) {
 		return spec.HostRule(e.Spec.Place)
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
-// A mesh below WriterLevel places any app on its workers, with its secrets and volumes. An app keeps that when it leaves
-// this level, by an upgrade or a restore. A command that would give a worker more needs WriterLevel first.
+// A mesh below WriterLevel places any app on its workers, with its secrets and volumes. A stored app keeps its workers after an
+// upgrade or a restore. A command that would expose another app to a worker raises the mesh to WriterLevel first.
 
-// keepsWorkers reports whether the app's secrets and volumes may go to workers without a word in its place block.
+// keepsWorkers reports whether the app's secrets and volumes may go to workers although its place block does not allow it.
 func (a App) keepsWorkers(s *State) bool { return a.KeepsWorkers || s.level < WriterLevel }
 
 // withKeptWorkers returns a stored app of a mesh that leaves the levels below WriterLevel.
@@ -21,7 +21,7 @@ func (a App) withKeptWorkers(s *State) App {
 	return a
 }
 
-// keepsWorkersAs returns KeepsWorkers for the app's next declaration. It ends when a user says anew where the app may run.
+// keepsWorkersAs returns KeepsWorkers for the app's next declaration. A change of the placement rules clears it.
 func (a App) keepsWorkersAs(next intent.App, s *State) bool {
 	return a.KeepsWorkers && a.mayNeedTrustedHost(s) &&
 		!next.Place.Workers && len(spec.NamedHosts(next.Place)) == 0 && slices.Equal(next.Place.Require, a.Spec.Place.Require)

@@ -88,7 +88,7 @@ func (s *Server) serveClient(ctx context.Context, ns *server.Server, socket net.
 		return
 	}
 
-	// The socket closes only after the server's last words, such as the reason for a refusal, have been passed on.
+	// The socket closes only after the client has got the server's last message, such as the reason for a refusal.
 	var toClient sync.WaitGroup
 	defer toClient.Wait()
 	toClient.Go(func() {

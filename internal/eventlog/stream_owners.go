@@ -56,8 +56,8 @@ func newConsumerGuard(mgr *replicaManager, inner *nats.Conn) *consumerGuard {
 	return &consumerGuard{mgr: mgr, inner: inner, requests: make(chan readerRequest, guardQueue), unowned: map[string]time.Time{}}
 }
 
-// take reports whether a request needs the guard, which then forwards or refuses it. It does not block.
-func (g *consumerGuard) take(r readerRequest) bool {
+// queueIfGuarded queues a request that needs a check, and reports whether it needs one. It does not block.
+func (g *consumerGuard) queueIfGuarded(r readerRequest) bool {
 	_, creates := cutOperation(r.subject, createOperations())
 	if _, reads := cutOperation(r.subject, readOperations()); reads || r.login && !creates {
 		return false
@@ -80,7 +80,7 @@ func (g *consumerGuard) start(ctx context.Context) (stop func()) {
 				case <-ctx.Done():
 					return
 				case r := <-g.requests:
-					data, err := g.check(ctx, r)
+					data, err := g.checkRequest(ctx, r)
 					g.mgr.forwardOrRefuse(g.inner, &nats.Msg{Subject: "$JS." + r.subject, Data: data}, err, r.reply)
 				}
 			}
@@ -92,8 +92,8 @@ func (g *consumerGuard) start(ctx context.Context) (stop func()) {
 	}
 }
 
-// check returns the body to forward for a request, or the reason to refuse it.
-func (g *consumerGuard) check(ctx context.Context, r readerRequest) ([]byte, error) {
+// checkRequest returns the body to forward for a request, or the reason to refuse it.
+func (g *consumerGuard) checkRequest(ctx context.Context, r readerRequest) ([]byte, error) {
 	if g.mgr.meta.Load() == nil {
 		return nil, server.NewJSClusterNotAvailError()
 	}

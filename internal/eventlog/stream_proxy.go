@@ -154,7 +154,7 @@ func (mgr *replicaManager) forwardClientRequests(outer, inner *nats.Conn, guard 
 			}
 			subject := strings.TrimPrefix(m.Subject, prefix)
 			passed, err := g.filterReaderRequest(subject, m.Data)
-			if err != nil || !guard.take(readerRequest{subject: subject, data: m.Data, reply: m.Reply, login: prefix == api}) {
+			if err != nil || !guard.queueIfGuarded(readerRequest{subject: subject, data: m.Data, reply: m.Reply, login: prefix == api}) {
 				mgr.forwardOrRefuse(inner, passed, err, m.Reply)
 			}
 		}

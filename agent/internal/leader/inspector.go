@@ -105,7 +105,7 @@ func (i *Inspector) HostsWithoutWireGuard(ctx context.Context, hosts []string) (
 	for _, host := range hosts {
 		requests[host] = peerapi.InspectRequest{WireGuard: true}
 	}
-	i.send(ctx, requests, func(host string, got peerapi.Inspection) {
+	i.sendToLiveHosts(ctx, requests, func(host string, got peerapi.Inspection) {
 		if got.LacksWireGuard {
 			lacking = append(lacking, host)
 		}
@@ -119,7 +119,7 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.Inspect
 		return nil
 	}
 	hostsWithFiles = map[string][]string{}
-	i.send(ctx, requests, func(host string, got peerapi.Inspection) { i.record(host, requests[host], got, hostsWithFiles) })
+	i.sendToLiveHosts(ctx, requests, func(host string, got peerapi.Inspection) { i.record(host, requests[host], got, hostsWithFiles) })
 	for _, hosts := range hostsWithFiles {
 		slices.Sort(hosts)
 	}
@@ -127,8 +127,10 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]peerapi.Inspect
 	return hostsWithFiles
 }
 
-// send sends each live host its request, and calls answered with i.mu held for each answer that arrives in time.
-func (i *Inspector) send(ctx context.Context, requests map[string]peerapi.InspectRequest, answered func(host string, got peerapi.Inspection)) {
+// sendToLiveHosts sends each live host its request, and calls answered with i.mu held for each answer that arrives in time.
+func (i *Inspector) sendToLiveHosts(
+	ctx context.Context, requests map[string]peerapi.InspectRequest, answered func(host string, got peerapi.Inspection),
+) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 

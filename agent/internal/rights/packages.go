@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 )
 
-// PackageUsers says who uses the packages of the mesh, as seen by a token that is limited to some apps. A digest is no
+// PackageUsers sorts the mesh's packages into those of a limited token's apps and those of other apps. A digest is no
 // secret, because the list of processes shows it. So such a token reaches the package of another app only if it has the
 // content already.
 type PackageUsers struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
@@ -124,7 +125,7 @@ func matchSource(network netip.Prefix) []expr.Any {
 
 // rulesForPrivateSources returns one rule with the given action for each private network of the table's family.
 func (r *ruleset) rulesForPrivateSources(action []expr.Any) (rules [][]expr.Any) {
-	for _, network := range (names.Access{PrivateRanges: r.network.privateRanges}).Private() {
+	for _, network := range state.PrivateRangesWith(r.network.privateRanges).Networks() {
 		if familyOf(network.Addr()).table == r.family.table {
 			rules = append(rules, slices.Concat(matchSource(network), action))
 		}

@@ -100,14 +100,14 @@ func (a Access) Admitted(lists []intent.Clients) (admitted []netip.Prefix) {
 		if i == 0 {
 			admitted = networks
 		} else {
-			admitted = intersect(admitted, networks)
+			admitted = intersectNetworks(admitted, networks)
 		}
 	}
 	return admitted
 }
 
-// intersect returns the networks whose addresses are in both lists. Of two networks that overlap, one contains the other.
-func intersect(first, second []netip.Prefix) (both []netip.Prefix) {
+// intersectNetworks returns the networks whose addresses are in both lists. Of two networks that overlap, one contains the other.
+func intersectNetworks(first, second []netip.Prefix) (both []netip.Prefix) {
 	for _, a := range first {
 		for _, b := range second {
 			narrower := a
