@@ -17,6 +17,11 @@ type Reflex struct {
 	// LocalRepair is an administrator's consent to the commands, senses and units of this rule, on the hosts that take host
 	// blocks. The rule then needs no leader, and its limit is "6/1h" by default.
 	LocalRepair bool `json:"local_repair,omitempty"`
+	// ForChecks makes the rule fire when its condition held in N of the last M checks, as in "5/10". M is at most 64.
+	ForChecks string   `json:"for_checks,omitempty"`
+	Every     Duration `json:"every,omitempty"` // the least time between two checks of ForChecks; default 1s
+	// Once makes one host act for the whole mesh, one time for each incident. It belongs to a rule about other hosts.
+	Once bool `json:"once,omitempty"`
 }
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// maxOutputPattern limits the length of Reflex.Output, because hosts match it against each line that a copy prints.
-const maxOutputPattern = 256
+// maxLinePattern limits the length of Reflex.Output and Sense.Match, because hosts match them against each line of a log.
+const maxLinePattern = 256
 
 // actionTargets says for each action whether it takes a target: an app, an event, a URL,
 // a program or an address.
@@ -59,11 +59,8 @@ func (r Reflex) check(f field) {
 	f.at("max_age").checkDuration(r.MaxAge)
 	f.at("cooldown").checkDuration(r.Cooldown)
 	f.at("scope").checkText(r.Scope, syntax.MaxText)
-	f.at("output").checkText(r.Output, maxOutputPattern)
-	if len(r.Output) <= maxOutputPattern {
-		_, err := regexp.Compile(r.Output)
-		f.at("output").failIf(err)
-	}
+	f.at("output").checkLinePattern(r.Output)
+	r.checkForChecks(f)
 
 	if r.Mode != "" {
 		f.at("mode").checkOneOf(r.Mode, ModeEnforce, ModeObserve)
@@ -84,6 +81,32 @@ func (r Reflex) check(f field) {
 		for i, a := range r.Act {
 			a.check(act.item(i))
 		}
+	}
+}
+
+func (f field) checkLinePattern(pattern string) {
+	f.checkText(pattern, maxLinePattern)
+	if len(pattern) <= maxLinePattern {
+		_, err := regexp.Compile(pattern)
+		f.failIf(err)
+	}
+}
+
+func (r Reflex) checkForChecks(f field) {
+	if r.ForChecks == "" {
+		if r.Every != 0 {
+			f.at("every").fail("a rule without for_checks checks its condition at each change; remove every, or add for_checks = \"1/1\"")
+		}
+		return
+	}
+
+	_, err := syntax.ParseCheckQuota(r.ForChecks)
+	f.at("for_checks").failIf(err)
+	if r.For != 0 {
+		f.at("for").fail("for and for_checks both say how long the condition must hold; keep one of them")
+	}
+	if r.Every != 0 && (r.Every < Second || r.Every > MaxSpan) {
+		f.at("every").fail("%s is out of bounds; want 1s to %s", r.Every, MaxSpan)
 	}
 }
 

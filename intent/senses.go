@@ -26,6 +26,8 @@ type Sense struct {
 	// Tree extends Files to all directories below the named ones, also to new ones: at most 4,096 directories. Links to
 	// directories are not followed.
 	Tree bool `json:"tree,omitempty"`
+	// Match is a regular expression (RE2). With it, a sense of Files counts the new lines that match instead of the changes.
+	Match string `json:"match,omitempty"`
 }
 
 // Defaults and limits for a user-declared sense (Sense).
@@ -64,12 +66,15 @@ func (s Sense) checkSenseDeclaration(f field) {
 		f.fail("a sense has a command, files or events, and one of them alone; declare another")
 	case s.Tree && len(s.Files) == 0:
 		f.at("tree").fail("only a sense of files can watch a tree; remove tree, or name a directory in files")
+	case s.Match != "" && len(s.Files) == 0:
+		f.at("match").fail("only a sense of files can match lines; remove match, or name a log file in files")
 	case len(s.Command) > 0:
 		s.checkCommand(f)
 	case s.Every != 0 || s.Timeout != 0 || s.User != "":
 		f.fail("files and events are reported as they happen: every, timeout and user belong to a command")
 	case len(s.Files) > 0:
 		s.checkWatchedPaths(f.at("files"))
+		f.at("match").checkLinePattern(s.Match)
 	default:
 		s.checkEventPatterns(f.at("events"))
 	}

@@ -370,6 +370,9 @@ app "all" {
     scope     = "copy"
     mode      = "observe"
     output    = "panic:"
+    for_checks = "5/10"
+    every     = "5s"
+    once      = true
     local_repair = true
     act = [
       [throttle("all", { cpu = "50%" }), signal("all", "SIGHUP")], run("/bin/hook", "a", "b"), drain_self(),

@@ -357,6 +357,15 @@ reflex "empty" {
   act  = [drain_self()]
 }
 
+reflex "gone" {
+  when       = "peer.state == 'failed'"
+  act        = [emit("gone")]
+  scope      = "peer:*"
+  for_checks = "5/10"
+  every      = "5s"
+  once       = true
+}
+
 sense "warm" {
   command = ["/bin/warm", "-c"]
   every   = "2s"
@@ -367,6 +376,11 @@ sense "warm" {
 sense "conf" {
   files = ["/etc/x"]
   tree  = true
+}
+
+sense "log" {
+  files = ["/var/log/x"]
+  match = "panic:"
 }
 
 sense "story" {
