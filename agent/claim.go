@@ -89,11 +89,22 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 // saveAndActivateIdentity writes the host's identity to disk and passes it to Agent.runMember. Call it only inside
 // membershipClaim.becomeMemberOnce. That limits it to one identity, which fits in the channel's buffer without blocking.
 func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
-	if err := trust.SaveIdentity(a.store.path(dirIdentity), adm.id); err != nil {
+	if err := a.saveNewIdentity(adm.id); err != nil {
 		return err
 	}
 	a.admit <- adm
 	return errors.Join(a.store.remove(fileJoinKey), a.store.remove(fileDeparture)) // the saved identity now contains the join key
+}
+
+// saveNewIdentity writes the identity of a new host to disk. It records the consent to host blocks first, so that a crash
+// leaves no member without it.
+func (a *Agent) saveNewIdentity(id *trust.Identity) error {
+	if a.cfg.HostBlocksOnJoin {
+		if err := a.store.save(fileHostBlocks, true); err != nil {
+			return err
+		}
+	}
+	return trust.SaveIdentity(a.store.path(dirIdentity), id)
 }
 
 // joinKey returns the key with which this host joins, and creates it on first use.

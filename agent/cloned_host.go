@@ -177,7 +177,7 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	if err := cfg.saveMeshNetwork(st, peers); err != nil {
 		return err
 	}
-	if err := trust.SaveIdentity(st.path(dirIdentity), id); err != nil {
+	if err := c.agent.saveNewIdentity(id); err != nil {
 		return err
 	}
 	return st.remove(fileJoinKey)

@@ -63,6 +63,9 @@ type Config struct {
 	// that they may never set.
 	AllowHostBlocks bool
 	OwnKeys         []string
+	// HostBlocksOnJoin makes a host allow host blocks from the time when it creates or joins a mesh. A host that has joined
+	// without this field does not change.
+	HostBlocksOnJoin bool
 	// HostPaths lists the host directories that copies may mount, including their subdirectories. Examples: /srv/music, or
 	// /mnt/media:ro to allow only read-only mounts.
 	HostPaths []string

@@ -110,6 +110,9 @@ func (c Config) asHostBlock() intent.Host {
 // applyHostBlocks merges the centrally declared host settings into the agent's configuration. It reads them from the
 // assignments on disk, so they apply after a boot even without a leader.
 func (a *Agent) applyHostBlocks() {
+	if a.cfg.HostBlocksOnJoin && (a.storedAdmission == nil || a.store.exists(fileHostBlocks)) {
+		a.cfg.AllowHostBlocks = true
+	}
 	if a.cfg.AllowHostBlocks {
 		var stored storedAssignments
 		err := durable.Read(a.store.path(fileAssignments), fileFormat, &stored)

@@ -97,6 +97,8 @@ const (
 	fileFounding  = "founding.json" // commands that a new mesh must still commit
 	fileDeparture = "left.json"     // how this host has left its last mesh
 
+	fileHostBlocks = "host-blocks.json" // its presence records that this host has joined with Config.HostBlocksOnJoin
+
 	// fileFormat is the latest format of these files. Each file records its format.
 	fileFormat = 1
 
@@ -125,11 +127,12 @@ func (s *store) leaveMesh() error {
 
 // hasOrphanedMeshData reports whether a host without an identity has the data of a mesh that it never left.
 func (s *store) hasOrphanedMeshData() bool {
-	exists := func(name string) bool {
-		_, err := os.Lstat(s.path(name))
-		return err == nil
-	}
-	return !exists(dirLeft) && (exists(fileAssignments) || exists(dirRaft))
+	return !s.exists(dirLeft) && (s.exists(fileAssignments) || s.exists(dirRaft))
+}
+
+func (s *store) exists(name string) bool {
+	_, err := os.Lstat(s.path(name))
+	return err == nil
 }
 
 // removeMeshFiles removes the remaining mesh state of a host without an identity.
@@ -138,7 +141,7 @@ func (s *store) removeMeshFiles() error {
 	for _, name := range []string{
 		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding,
 		fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork,
-		fileAddress, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup,
+		fileAddress, fileHostBlocks, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup,
 		dirProofImage, dirLoads, scratch.DirName, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))

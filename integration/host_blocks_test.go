@@ -27,7 +27,7 @@ func TestHostBlocksConfigureRealHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := rig.New(t, 3)
-	r.Start("--allow-host-blocks", "--allow-upgrade=false")
+	r.Start("--allow-upgrade=false")
 	h, last := r.Hosts[0], r.Hosts[2]
 	app := strings.ReplaceAll(`
 app "player" {
@@ -84,7 +84,7 @@ host "*" {
 		x.Crash()
 	}
 	last.Reboot()
-	last.StartAgent("--allow-host-blocks")
+	last.StartAgent()
 	rig.Await(t, func() error { // with no leader
 		if starts, _ := os.ReadFile(w.dir + "/music/" + last.Name); len(starts) != 2 {
 			return fmt.Errorf("%d starts", len(starts))
@@ -97,7 +97,7 @@ host "*" {
 	if err := os.MkdirAll(last.DataDir()+"/stream", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	last.StartAgent("--allow-host-blocks")
+	last.StartAgent()
 	last.Must("status", "--local")
 	if _, err := os.Stat(last.DataDir() + "/stream"); err != nil {
 		t.Errorf("a host that does not know its blocks has deleted the stream: %v", err)
@@ -137,10 +137,42 @@ func TestHostSettingsReachAllHostsOfAMixedReleaseMesh(t *testing.T) {
 	declare(leader, 7981)
 }
 
+// A host consents to host blocks when it joins with this release, unless its configuration refuses. An upgrade changes nothing.
+func TestOnlyNewHostsTakeHostBlocksByDefault(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, 4)
+	founder, joiner, refuser, upgraded := r.Hosts[0], r.Hosts[1], r.Hosts[2], r.Hosts[3]
+	refuser.Flags = append(refuser.Flags, "--allow-host-blocks=false")
+	upgraded.Binary = rig.Released(t, rig.LastRelease)
+	r.Start()
+	upgraded.Binary = rig.Binary(t)
+	for _, h := range []*rig.Host{upgraded, joiner} {
+		h.StopAgent()
+		h.StartAgent()
+		r.AwaitHosts(4)
+	}
+
+	awaitWarning := func(want string) {
+		t.Helper()
+		rig.Await(t, func() error {
+			if out, stderr, _ := founder.CLI("plan", founder.File("hosts.hcl", `host "*" { allow_reboot = true }`)); !strings.Contains(out+stderr, want) {
+				return fmt.Errorf("plan lacks %q: %s%s", want, out, stderr)
+			}
+			return nil
+		})
+	}
+	awaitWarning("no effect on h3 and h4")
+
+	upgraded.Must("leave", "--yes")
+	upgraded.Must("join", founder.Addr, "--token", r.Token())
+	r.AwaitHosts(4)
+	awaitWarning("no effect on h3;")
+}
+
 func TestHostSettingsRefuseOperatorTokensAndCannotTakeTheAgentsPort(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
-	r.Start("--allow-host-blocks")
+	r.Start()
 	h := r.Hosts[0]
 	h.Must("snapshot", "save", h.Dir+"/empty.snap")
 	h.Must("apply", "--set", "a", h.File("same.hcl", `host "*" { http = ":7947" }`))

@@ -4,8 +4,9 @@
 # name   = "host-1"
 # labels = { zone = "a" }
 #
-# Take labels, consents and paths from the host blocks of the mesh (hosts.md):
-# allow_host_blocks = true
+# A new host takes labels, consents and paths from the host blocks of the mesh
+# (hosts.md), and runs local repairs. To refuse both:
+# allow_host_blocks = false
 #
 # Metrics for Prometheus, readable by anyone who reaches the port (metrics.md):
 # http = "0.0.0.0:7980"

@@ -77,7 +77,6 @@ func openMigration(t *testing.T) *migration {
 	for i, h := range f.hosts {
 		h.CopyIn(t, "testdata/shop.py", "/root/shop.py", 0o644)
 		h.CopyIn(t, build(t, oldVersion, "deb"), "/root/ganglion.deb", 0o644)
-		h.write(configFile, "allow_host_blocks = true\n", 0o640)
 		h.must("rm", "-f", "/etc/systemd/system/redis.service") // an alias that the image has enabled
 		h.must("bash", "-ec", []string{installShop + startShopUnits, installShop, ""}[i])
 		h.must("sh", "-ec", "dpkg --install /root/ganglion.deb; systemctl start ganglion") // the image starts no service

@@ -128,7 +128,6 @@ func openClinic(t *testing.T, name string, symptoms ...symptom) *clinic {
 	for _, h := range c.hosts {
 		h.CopyIn(t, "testdata/patient.py", "/opt/patient.py", 0o644)
 		h.CopyIn(t, build(t, oldVersion, "deb"), "/root/ganglion.deb", 0o644)
-		h.write(configFile, "allow_host_blocks = true\n", 0o640)
 		h.must("systemd-run", "python3", "-c", messageLog)
 		for _, s := range symptoms {
 			h.must("bash", "-ec", symptomShell+s.setup)

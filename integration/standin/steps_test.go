@@ -37,7 +37,7 @@ func (d *deployment) start() {
 		}
 	}
 	for i, h := range d.hosts {
-		h.Flags = append(h.Flags, "--allow-host-blocks", "--labels", strings.Join(labels, ","))
+		h.Flags = append(h.Flags, "--labels", strings.Join(labels, ","))
 		if h.StartAgent(); i == 0 {
 			h.Must("init", "--name", "test")
 			rig.AllowPlainLink(h.Must)

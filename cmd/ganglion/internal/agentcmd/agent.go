@@ -162,7 +162,8 @@ func (v settingValues) toAgentConfig() (agent.Config, error) {
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text, NATSStream: v["nats_stream"].on,
 	}
 
-	if cfg.AllowHostBlocks = v["allow_host_blocks"].on; cfg.AllowHostBlocks {
+	blocks, isSet := v["allow_host_blocks"]
+	if cfg.AllowHostBlocks, cfg.HostBlocksOnJoin = blocks.on, !isSet; blocks.on || !isSet {
 		cfg.OwnKeys = slices.Sorted(maps.Keys(v))
 	}
 	if addr := v["http"].text; addr != "off" {

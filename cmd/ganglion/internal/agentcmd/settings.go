@@ -58,7 +58,7 @@ var knownSettings = []setting{
 	{"services", kindText, "how this host provides service addresses: auto, kernel, forward or off (default auto)"},
 	{"dns", kindText, "names of service addresses in /etc/hosts and DNS: auto or off (default auto)"},
 	{"firewall", kindText, "add rules for own networks to iptables, ufw and firewalld: auto or off (default auto)"},
-	{"allow_host_blocks", kindBool, "take the keys that are not set here from the host blocks of the mesh (default false)"},
+	{"allow_host_blocks", kindBool, "take the keys that are not set here from the host blocks of the mesh (default true for a new host)"},
 	{"allow_run", kindBool, "let reflexes and senses run commands on this host (default false)"},
 	{"allow_reboot", kindBool, "let ganglion reboot reboot this host (default false)"},
 	{"allow_upgrade", kindBool, "let ganglion upgrade install packages of ganglion on this host (default false)"},

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,6 +103,18 @@ func TestEveryConfigKeyParses(t *testing.T) {
 	for _, s := range knownSettings {
 		if !strings.Contains(fullConfig, "\n"+s.key+" ") {
 			t.Errorf("key %s is not in this test", s.key)
+		}
+	}
+}
+
+func TestOnlyAnUnsetKeyLeavesHostBlocksToTheJoin(t *testing.T) {
+	for text, want := range map[string][2]bool{"": {false, true}, "allow_host_blocks = true": {true, false}, "allow_host_blocks = false": {}} {
+		cfg, err := configOf(t, "allow_run = false\n"+text, nil)
+		if got := [2]bool{cfg.AllowHostBlocks, cfg.HostBlocksOnJoin}; err != nil || got != want {
+			t.Errorf("%q: allowed now and on a join: %v, want %v; %v", text, got, want, err)
+		}
+		if want != [2]bool{} && !slices.Contains(cfg.OwnKeys, "allow_run") {
+			t.Errorf("%q: a block may override allow_run", text)
 		}
 	}
 }
