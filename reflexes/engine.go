@@ -222,6 +222,7 @@ func compareByActionPriority(a, b *ruleInstance) int {
 		cmp.Compare(boolToInt(a.rule.App == ""), boolToInt(b.rule.App == "")),
 		cmp.Compare(a.currentStep().op.rank, b.currentStep().op.rank),
 		cmp.Compare(a.rule.Name, b.rule.Name),
+		cmp.Compare(a.reaction.lastRunAt, b.reaction.lastRunAt), // else a busy target would starve the rule's other targets
 		cmp.Compare(a.target.Scope, b.target.Scope),
 		cmp.Compare(a.target.Name, b.target.Name),
 	)
@@ -241,8 +242,8 @@ func (e *Engine) TakeOutcomes() []Outcome { return e.outbox.take() }
 // slice of readings with the engine, so use it before calling the engine again.
 func (e *Engine) TakeRecords() []JournalRecord { return e.journal.take() }
 
-// SetRules replaces the rules. A rule with the same name and hash keeps its state. The caller must still call Done for the
-// actions that are under way.
+// SetRules replaces the rules. A rule with the same name and hash keeps its state, and a changed rule keeps its waiting events.
+// The caller must still call Done for the actions that are under way.
 func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 	now = e.advanceClock(now)
 	old := e.rules.list
@@ -257,7 +258,10 @@ func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 		}
 		s := &ruleState{
 			rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r),
-			rollout: r.rollout, turn: crossHostActionQueue{queuedAt: unset},
+			rollout: r.rollout, turn: crossHostActionQueue{queuedAt: unset}, pace: &reactionPace{},
+		}
+		if i := slices.IndexFunc(old, func(s *ruleState) bool { return s.rule.Name == r.Name }); i >= 0 {
+			s.pace = old[i].pace
 		}
 		e.restoreRule(s, now)
 		e.rules.list = append(e.rules.list, s)
@@ -265,10 +269,12 @@ func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 
 	// Rules loaded from now on are new, so the loss of the saved rate limits does not affect them.
 	e.snapshotLost = false
+	replaced := map[instanceKey]*ruleInstance{}
 	for _, s := range old {
 		s.gone = true
 		for k, inst := range e.rules.instances {
 			if inst.shared == s {
+				replaced[k] = inst
 				e.dropInstance(k, inst)
 			}
 		}
@@ -277,6 +283,12 @@ func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 	for _, s := range e.rules.list {
 		for t := range e.targets.known {
 			e.addInstance(now, s, t)
+		}
+	}
+
+	for k, earlier := range replaced {
+		if inst := e.rules.instances[k]; inst != nil {
+			inst.inheritEvents(earlier)
 		}
 	}
 

@@ -28,6 +28,15 @@ func (q *evaluationQueue) queueReadersOf(c *variableState) {
 	}
 }
 
+// queueCheckingReadersOf queues the readers that count checks, for which a new sample matters even if its value is the same.
+func (q *evaluationQueue) queueCheckingReadersOf(c *variableState) {
+	for _, inst := range c.readers {
+		if inst.rule.countsChecks() {
+			q.queueEvaluation(inst)
+		}
+	}
+}
+
 // markReadyToAct marks a rule instance as ready to act. The next Engine.Step proposes its action to the engine's caller.
 func (q *evaluationQueue) markReadyToAct(inst *ruleInstance) {
 	if !inst.proposalQueued {

@@ -79,7 +79,10 @@ func (inst *ruleInstance) explain(now Uptime) Explanation {
 		}
 	}
 	if inst.state == StateOff {
-		x.Why = ReasonNoEffect.String()
+		x.Why = inst.reasonForOff().String()
+	}
+	if inst.rule.countsChecks() && !inst.isActive() {
+		inst.explainChecks(now, &x)
 	}
 	if x.NoTarget = inst.input.lacksTarget() == expr.True; x.NoTarget {
 		x.Why = inst.input.describeLack()
@@ -95,7 +98,7 @@ func (inst *ruleInstance) explain(now Uptime) Explanation {
 	if inst.actionTarget != nil {
 		x.Backoff, x.Streak = max(inst.actionTarget.nextAllowed-now, 0), inst.actionTarget.streak
 	}
-	if l := inst.rule.limit; l.N > 0 {
+	if l := inst.rule.Limit(); l.N > 0 {
 		x.Left, x.Limit = inst.shared.spent.remaining(l, now), l.String()
 	}
 	for _, f := range inst.input.readings {

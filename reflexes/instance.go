@@ -62,6 +62,11 @@ type ruleInstance struct {
 
 	failure string // the step that has failed in this incident, and its error
 
+	reaction reactionState
+	checks   checkHistory
+
+	trialStart Uptime // when this host began to try the action ahead of other hosts
+
 	onTrial      bool // this host has tried the action ahead of other hosts, and sees no improvement yet
 	lastFailed   bool // the last action ended with an error
 	targetAbsent bool // the last action had nothing to act on
@@ -177,6 +182,9 @@ func (inst *ruleInstance) visitConditionDeadlines(now Uptime, visit func(Uptime)
 	if inst.isActive() && inst.clearTruth == expr.True {
 		visit(inst.evaluatedAt + min(inst.rule.clearFor-inst.clearHeldFor, evaluateInterval))
 	}
+	if inst.rule.countsChecks() {
+		visit(inst.checks.lastAt + inst.rule.checkInterval)
+	}
 	for _, c := range inst.input.variables {
 		if age := inst.input.maxAge(c); age > 0 && c.value.Known() {
 			visit(c.observedAt + age + 1)
@@ -247,7 +255,11 @@ func (inst *ruleInstance) recheckCondition(now Uptime) (Reason, Uptime) {
 	if len(inst.rule.edgeCounters) > 0 {
 		return ReasonNone, 0
 	}
-	switch res, _ := inst.input.evalWhen(now); res.Truth {
+	res, _ := inst.input.evalWhen(now)
+	if inst.rule.countsChecks() && inst.input.lacksTarget() != expr.True {
+		res.Truth = inst.truthOfChecks(res.Truth)
+	}
+	switch res.Truth {
 	case expr.False:
 		return ReasonOver, now
 	case expr.Unknown:

@@ -59,6 +59,7 @@ func (e *Engine) applyReading(now Uptime, reading *Reading) {
 		variable.value, variable.cause, variable.changeSeq = value, reading.Cause, e.lastChangeSeq
 	}
 	if !changed && !wasExpired {
+		e.agenda.queueCheckingReadersOf(variable)
 		return
 	}
 	if v.With == 0 {

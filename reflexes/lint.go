@@ -118,7 +118,7 @@ func (l *linter) checkUnreachable() {
 			}
 		}
 	}
-	if n := maxIneffectiveActions * (len(r.Rungs) - 1); r.limit.N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
+	if n := maxIneffectiveActions * (len(r.Rungs) - 1); r.Limit().N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
 		l.add(LintUnreachable, false, "limit", fmt.Sprintf("%s comes after %d actions without effect, and %s allows %d",
 			&r.Rungs[len(r.Rungs)-1], n, r.limit, r.limit.N),
 			fmt.Sprintf("allow at least %d, or remove a step", n+1))
@@ -146,7 +146,9 @@ func (l *linter) checkClearCondition() {
 // checkLimit finds limits that have no effect.
 func (l *linter) checkLimit() {
 	r := l.rule
-	disturbs := slices.ContainsFunc(r.Rungs, func(step Rung) bool { return step.op.class != ClassTell && !step.restartsExitedCopy })
+	disturbs := slices.ContainsFunc(r.Rungs, func(step Rung) bool {
+		return step.op.class != ClassTell && !step.restartsExitedCopy && !step.isReaction
+	})
 	if disturbs && r.source.Limit != "" && r.limit.N > hostLimit.N && r.limit.Per <= hostLimit.Per {
 		l.add(LintCaps, false, "limit", fmt.Sprintf("%s is more than the %s that a host allows all rules together",
 			r.limit, hostLimit), "say how often it may act before a person has to look")

@@ -36,6 +36,9 @@ func (m *stateMachine) evaluateLevelTriggeredRule(now Uptime, inst *ruleInstance
 	if (res.Truth == expr.True || inst.hasRestoredIncident()) && inst.input.restsOnPartialCount(inst.rule.when, now, res.Truth) {
 		res.Truth = expr.Unknown // a partial count neither begins an incident nor ends one
 	}
+	if inst.rule.countsChecks() {
+		res.Truth = inst.countCheck(now, res.Truth)
+	}
 	if inst.state == StatePending && inst.truth == expr.True && res.Truth != expr.False {
 		inst.heldFor += inst.timeSinceEvaluation(now)
 	}
@@ -213,6 +216,7 @@ func (m *stateMachine) onCounterIncrements(now Uptime, inst *ruleInstance, n int
 	}
 
 	inst.lastEdgeAt = now
+	inst.noteEventForReaction(now)
 	if inst.state == StateOff {
 		return // until no edge has come for long enough
 	}
@@ -306,7 +310,7 @@ func (m *stateMachine) advanceAction(now Uptime, inst *ruleInstance) {
 		m.checkIfActionHelped(now, inst)
 	case StateOff:
 		if now-inst.alertedAt >= offRepeatInterval {
-			m.alertOperator(now, inst, Off, ReasonNoEffect)
+			m.alertOperator(now, inst, Off, inst.reasonForOff())
 		}
 	}
 }
@@ -390,6 +394,14 @@ func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 	}
 }
 
+// reasonForOff returns why an instance in StateOff has stopped acting.
+func (inst *ruleInstance) reasonForOff() Reason {
+	if inst.reaction.loop.stopped {
+		return ReasonLoop
+	}
+	return ReasonNoEffect
+}
+
 // alertOperator emits an outcome that needs an operator's attention.
 func (m *stateMachine) alertOperator(now Uptime, inst *ruleInstance, k OutcomeKind, r Reason) {
 	inst.alertedAt = now
@@ -407,6 +419,6 @@ func (m *stateMachine) reset(now Uptime, inst *ruleInstance) {
 	inst.enterState(now, StateInactive)
 	inst.resetSteps()
 	inst.heldFor, inst.pendingEdges, inst.refusal, inst.lastAction = 0, 0, ReasonNone, unset
-	inst.onTrial, inst.shared.turn.awaited = false, nil
+	inst.onTrial, inst.shared.turn.awaited, inst.reaction = false, nil, reactionState{}
 	m.queue.queueEvaluation(inst)
 }

@@ -7,7 +7,7 @@ import (
 
 const oomRule = `reflex "dump" {
   when = "host.oom.count > 0"
-  act  = [run("/usr/local/bin/dump")]
+  act  = [signal("web", "SIGQUIT")]
 }`
 
 // kill delivers one more OOM kill at the given time, and reports whether the rule acted

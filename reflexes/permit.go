@@ -59,6 +59,7 @@ type PermittedAction struct {
 	Absent  bool // the target is not on this host, so send the notifications and do nothing else
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
 	LocalRepair bool
+	Reaction    bool // see Rung.IsReaction
 	// Sequence has the actions of a nested list, to be performed in order instead of Do. It is nil for other steps.
 	Sequence []StepAction
 }
@@ -216,18 +217,26 @@ func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, st
 	rec.Chain = e.journal.causeChain(inst.triggerCause(now))
 
 	before := stateBeforeAction{
-		onTrial: inst.onTrial, pendingEdges: inst.pendingEdges, refusal: inst.refusal, refusalCount: inst.refusalCount,
+		onTrial: inst.onTrial, pendingEdges: inst.pendingEdges, refusal: inst.refusal, refusalCount: inst.refusalCount, reaction: inst.reaction,
 		streak: ts.streak, nextAllowed: ts.nextAllowed, lastAction: ts.lastAction, healthySince: ts.healthySince,
 	}
-	e.safeguards.countActionAgainstLimits(now, inst.shared, ts, step)
+	e.safeguards.countActionAgainstLimits(now, inst, ts, step)
 	if step.locksTarget() {
 		ts.activeAction, ts.actor = e.lastActionID, inst
 	}
-	e.journal.add(e.running.add(runningAction{startRecord: rec, sensedAt: inst.input.newestReadingAt, inst: inst, target: ts, before: before}))
+	action := runningAction{startRecord: rec, sensedAt: inst.input.newestReadingAt, inst: inst, target: ts, before: before}
+	if step.isReaction {
+		inst.beginReaction(now)
+		action.pace, action.startRecord.On = inst.shared.pace, Target{}
+	}
+	e.journal.add(e.running.add(action))
 
 	inst.proposalID, inst.pendingEdges, inst.effectChecked = 0, 0, false
 	inst.actionPersists = false
 	if step.isStaggeredAcrossHosts() && !inst.targetAbsent {
+		if !inst.onTrial && now >= inst.shared.turn.exemptUntil {
+			inst.trialStart = now
+		}
 		inst.onTrial, inst.shared.turn.granted = true, inst.shared.turn.joined && now >= inst.shared.turn.exemptUntil
 	}
 	inst.refusal, inst.refusalCount, inst.retryAt = ReasonNone, 0, 0
@@ -240,7 +249,8 @@ func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, st
 	return PermittedAction{
 		ID: e.lastActionID, Rule: inst.rule.Name, Target: inst.target, On: ts.target, Tell: step.Tell, Do: step.Do,
 		Class: step.op.class, Durable: step.op.durable, Stage: inst.shared.rollout.ID, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,
-		Chain: rec.CauseChainWithRule(), Absent: inst.targetAbsent, LocalRepair: inst.rule.LocalRepair, Sequence: inst.sequenceOf(step),
+		Chain: rec.CauseChainWithRule(), Absent: inst.targetAbsent, LocalRepair: inst.rule.LocalRepair, Reaction: step.isReaction,
+		Sequence: inst.sequenceOf(step),
 	}
 }
 

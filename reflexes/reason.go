@@ -44,6 +44,8 @@ const (
 	ReasonAbsent             // the app of the action has no copy on this host, or the host lacks its unit
 	ReasonTurnMissed         // the incident ended while other hosts acted first
 	ReasonUnsettled          // the rule's sense has had an event within the time of "for"
+	ReasonPaced              // the rule's reactions run one at a time, and at most one a second
+	ReasonLoop               // the rule's command keeps setting the rule off
 )
 
 var reasonTexts = [...]string{
@@ -84,6 +86,8 @@ var reasonTexts = [...]string{
 	ReasonAbsent:      "this host has nothing to act on",
 	ReasonTurnMissed:  "the condition ended before this host had its turn",
 	ReasonUnsettled:   "the sense has not settled",
+	ReasonPaced:       "the rule waits after its last run",
+	ReasonLoop:        "its command keeps setting it off; a person has to look",
 }
 
 // String returns the text that users see for the reason.

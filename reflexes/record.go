@@ -25,7 +25,7 @@ type JournalRecord struct {
 	Rule    string      `json:"rule,omitempty"`
 	Hash    string      `json:"hash,omitempty"`
 	Target  Target      `json:"target,omitzero"` // the rule's target
-	On      Target      `json:"on,omitzero"`     // the action's target
+	On      Target      `json:"on,omitzero"`     // the action's target; zero for a reaction, which charges none
 	Class   ActionClass `json:"class,omitempty"`
 	Action  string      `json:"action,omitempty"`
 	Rung    int         `json:"rung,omitempty"`

@@ -6,15 +6,19 @@ import "time"
 // most once a minute.
 func (m *stateMachine) refuseAction(now Uptime, inst *ruleInstance, reason Reason, retryAt Uptime) {
 	inst.withdrawProposal()
+	if reason == ReasonLoop {
+		m.stopLoop(now, inst)
+		return
+	}
 	inst.retryAt = max(retryAt, now+time.Millisecond)
 	inst.refusalCount++
-	if inst.isDryRun() {
+	if inst.isDryRun() && reason != ReasonPaced {
 		m.emitDryRunRefusal(now, inst, reason)
 		return
 	}
 
 	inst.noteBlocked(now, reason)
-	if reason == ReasonAsking || reason == ReasonListening || reason == ReasonUnsettled {
+	if reason == ReasonAsking || reason == ReasonListening || reason == ReasonUnsettled || reason == ReasonPaced {
 		if !inst.awaitsLeader() {
 			inst.refusal, inst.reportedAt = reason, unset
 		}

@@ -28,6 +28,7 @@ type runningAction struct {
 	sensedAt    Uptime        // when the reading that triggered the action was taken
 	inst        *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
 	target      *targetState  // nil if an earlier run of the agent began the action
+	pace        *reactionPace // nil unless the action is a reaction of this run of the agent
 	before      stateBeforeAction
 }
 
@@ -38,6 +39,7 @@ type stateBeforeAction struct {
 	refusalCount                          int
 	refusal                               Reason
 	onTrial                               bool
+	reaction                              reactionState
 	streak                                int
 	nextAllowed, lastAction, healthySince Uptime
 }
@@ -101,6 +103,10 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 		action.target.activeAction, action.target.actor, action.target.lastAction = 0, nil, now
 	}
 
+	if action.pace != nil {
+		e.endReaction(now, action.pace)
+	}
+
 	if r >= NotDone {
 		e.refundAction(now, action, r, detail)
 		return
@@ -115,13 +121,19 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	if r == Failed {
 		inst.failure = inst.currentStep().text + " failed: " + clip.To(detail, maxDetail)
-	} else if inst.currentStep().locksTarget() {
+	} else if inst.currentStep().isDisruptive() {
 		inst.failure = ""
 	}
 	inst.enterState(now, StateCooling)
 	// Claiming an address or sending a notification is not meant to fix the problem, so it never counts as ineffective.
 	if inst.actionPersists = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionPersists {
 		inst.tries = 0
+	}
+	if action.pace != nil {
+		inst.recordReactionResult(now, r, e.config.Seed)
+	}
+	if inst.rule.countsChecks() && inst.currentStep().locksTarget() {
+		inst.checks = checkHistory{lastAt: now} // earlier checks say nothing about the target after the action
 	}
 	if r == Failed && len(inst.rule.edgeCounters) > 0 && inst.pendingEdges == 0 {
 		inst.pendingEdges = 1 // the action failed, so act on the triggering event again
@@ -136,7 +148,7 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 // Its rule retries at the pace of the target's back-off.
 func (e *Engine) refundAction(now Uptime, action *runningAction, r Result, detail string) {
 	rec := &action.startRecord
-	if rec.Class != ClassTell && !rec.Leased && !rec.Revives {
+	if rec.Class != ClassTell && !rec.Leased && !rec.Revives && action.pace == nil {
 		e.safeguards.hostActions.refund(rec.At)
 	}
 
@@ -144,15 +156,14 @@ func (e *Engine) refundAction(now Uptime, action *runningAction, r Result, detai
 	if inst := action.inst; inst != nil {
 		inst.shared.spent.refund(rec.At)
 		inst.enterState(now, StateFiring)
-		inst.effectChecked, inst.onTrial = true, action.before.onTrial
+		inst.effectChecked, inst.onTrial, inst.reaction = true, action.before.onTrial, action.before.reaction
 		// The leader refused the action, so restore the state from before it. The refusal is reported when the rule next
 		// proposes the action.
 		if r == Denied {
 			b := action.before
 			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.pendingEdges), b.refusalCount, cmp.Or(b.refusal, ReasonAsking)
-			action.target.streak, action.target.nextAllowed, action.target.lastAction = b.streak, b.nextAllowed, b.lastAction
-			if action.target.healthySince == rec.At {
-				action.target.healthySince = b.healthySince
+			if action.pace == nil {
+				action.target.restoreBackoff(b, rec.At)
 			}
 			e.journal.removeFromHistory(rec.Act)
 			e.agenda.queueEvaluation(inst)
@@ -167,6 +178,14 @@ func (e *Engine) refundAction(now Uptime, action *runningAction, r Result, detai
 	e.outbox.emitResult(action, o)
 }
 
+// restoreBackoff undoes countAction for an action that was counted at the given time.
+func (t *targetState) restoreBackoff(before stateBeforeAction, countedAt Uptime) {
+	t.streak, t.nextAllowed, t.lastAction = before.streak, before.nextAllowed, before.lastAction
+	if t.healthySince == countedAt {
+		t.healthySince = before.healthySince
+	}
+}
+
 // endInterruptedActions reports as lost the actions that were running when the agent last stopped. Call it after the rules
 // are loaded, because each report identifies the rollout of its rule.
 func (e *Engine) endInterruptedActions(now Uptime) {
@@ -179,6 +198,5 @@ func (e *Engine) endInterruptedActions(now Uptime) {
 	e.restored.lost = nil
 }
 
-// truncate shortens a detail for a record. The event carries the full text.
 // maxDetail is how many bytes of an action's result the journal and the events keep.
 const maxDetail = 512

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // Rule is the compiled form of a `reflex` block: a condition, and the actions that a host takes when it holds. It is
@@ -27,22 +28,24 @@ type Rule struct {
 	// LocalRepair is set if the declaration has an administrator's consent to its commands, senses and units.
 	LocalRepair bool
 
-	when, clear  *expr.Condition
-	pattern      string        // matches target names; a copy matches by its own name or its app's
-	refs         []variableRef // the variables that the "when" and "clear" conditions read
-	reads        []VarID       // the variables that senses must measure for the rule, sorted
-	edgeCounters []VarID       // counters whose increments trigger the rule; empty for a level-triggered rule
-	edgeSense    string        // the sense that has the counter, if the condition names one
-	units        []string      // the systemd units that the scope and the actions name
-	cannotAct    string        // why this host runs the rule without some of its steps; see WithoutStepsAbove
-	holdFor      time.Duration
-	clearFor     time.Duration
-	maxAge       time.Duration
-	cooldown     time.Duration
-	limit        RateLimit   // rate limit of the rule's actions on one host; no limit if its N is 0
-	class        ActionClass // the widest reach of any of the rule's actions: notify only, local, or mesh-wide
-	source       intent.Reflex
-	rollout      RuleRolloutState // state of the rule's staged rollout; changing it does not change Hash
+	when, clear   *expr.Condition
+	pattern       string        // matches target names; a copy matches by its own name or its app's
+	refs          []variableRef // the variables that the "when" and "clear" conditions read
+	reads         []VarID       // the variables that senses must measure for the rule, sorted
+	edgeCounters  []VarID       // counters whose increments trigger the rule; empty for a level-triggered rule
+	edgeSense     string        // the sense that has the counter, if the condition names one
+	units         []string      // the systemd units that the scope and the actions name
+	cannotAct     string        // why this host runs the rule without some of its steps; see WithoutStepsAbove
+	holdFor       time.Duration
+	quota         syntax.CheckQuota // from for_checks; zero without it
+	checkInterval time.Duration
+	clearFor      time.Duration
+	maxAge        time.Duration
+	cooldown      time.Duration
+	limit         RateLimit   // rate limit of the rule's actions on one host; no limit if its N is 0
+	class         ActionClass // the widest reach of any of the rule's actions: notify only, local, or mesh-wide
+	source        intent.Reflex
+	rollout       RuleRolloutState // state of the rule's staged rollout; changing it does not change Hash
 }
 
 // RestartsExitedCopy reports whether the step restarts a copy that has exited. Such a restart
@@ -67,8 +70,13 @@ func (r *Rule) FiresOnEvents() bool { return len(r.edgeCounters) > 0 }
 func (r *Rule) Source() intent.Reflex { return r.source }
 
 // Limit returns how often the rule may act on one host. If its N is 0, the rule has no rate limit, and only the back-off of
-// its targets slows it.
-func (r *Rule) Limit() RateLimit { return r.limit }
+// its targets or the pace of reactions slows it.
+func (r *Rule) Limit() RateLimit {
+	if r.source.Limit == "" && r.onlyReacts() && !r.Observe {
+		return RateLimit{}
+	}
+	return r.limit
+}
 
 // Compiler compiles reflexes to rules. It is immutable and expensive to create.
 type Compiler struct {
@@ -105,7 +113,9 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b.setScope(r.Scope)
 	b.findTriggerCounters()
 	b.checkOutputPattern()
+	b.setCheckQuota()
 	b.resolveSteps()
+	b.rule.markReactions()
 	b.checkCordon(r)
 	b.setLimits(r)
 	b.listNeededVariables()

@@ -147,6 +147,8 @@ func (r *Rule) WithoutStepsAbove(keep ActionClass, why string) *Rule {
 		reduced.Rungs = append(reduced.Rungs, alerts)
 	}
 
+	reduced.markReactions()
+
 	if reduced.class == ClassTell {
 		reduced.limit, reduced.cooldown = notifyLimit, min(r.cooldown, defaultCooldown)
 	}

@@ -17,6 +17,7 @@ type ruleState struct {
 	announcedAt    Uptime // when other hosts were last told that the rule wants to act; unset if never
 	loadedAt       Uptime // when this engine got the rule
 	turn           crossHostActionQueue
+	pace           *reactionPace // shared with the rule's earlier versions
 	gone           bool
 	disabledReason string // why this host cannot run the rule; "" if it can
 	rollout        RuleRolloutState

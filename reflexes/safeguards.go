@@ -40,12 +40,15 @@ func (sg *safeguards) checkLocalLimits(now Uptime, inst *ruleInstance, ts *targe
 	if inst.lastAction != unset && now < inst.lastAction+inst.rule.cooldown {
 		return ReasonCooldown, inst.lastAction + inst.rule.cooldown
 	}
-	if l := inst.rule.limit; l.N > 0 {
+	if l := inst.rule.limit; l.N > 0 && inst.countsAgainstRuleLimit() {
 		if at := inst.shared.spent.nextAllowedAt(l); at > now {
 			return ReasonLimit, at
 		}
 	}
 
+	if step.isReaction {
+		return inst.checkReactionPace(now)
+	}
 	// Notifications and address claims are harmless, so they skip the back-off and the per-host rate limit.
 	if !step.locksTarget() {
 		return ReasonNone, 0
@@ -181,9 +184,9 @@ func (sg *safeguards) announceIntentToAct(now Uptime, s *ruleState) {
 }
 
 // countActionAgainstLimits counts an action against the rule's limit, the host's limit and the target's back-off.
-func (sg *safeguards) countActionAgainstLimits(now Uptime, s *ruleState, ts *targetState, step *Rung) {
-	if s != nil && s.rule.limit.N > 0 {
-		s.spent.spend(s.rule.limit, now)
+func (sg *safeguards) countActionAgainstLimits(now Uptime, inst *ruleInstance, ts *targetState, step *Rung) {
+	if l := inst.rule.limit; l.N > 0 && inst.countsAgainstRuleLimit() {
+		inst.shared.spent.spend(l, now)
 	}
 	if !step.locksTarget() {
 		return

@@ -258,7 +258,7 @@ func (e *Engine) countRecordAgainstLimits(now Uptime, bootID string, r JournalRe
 	s := e.restored.rules[k]
 	s.Spent = append(s.Spent, at)
 
-	if r.Class == ClassTell || r.Leased {
+	if r.Class == ClassTell || r.Leased || r.On == (Target{}) {
 		return
 	}
 	if !r.Revives {

@@ -17,6 +17,7 @@ type Rung struct {
 	text string
 	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
 	restartsExitedCopy bool
+	isReaction         bool // see IsReaction
 	// app is the app or copy to act on, if that is not the rule's own target.
 	app string
 	// unit is the systemd unit that the action names, as in restart("unit:nginx.service").
@@ -41,8 +42,11 @@ func (r *Rung) Parts() []*Rung {
 }
 
 // locksTarget reports whether no other action may run on the same target during this escalation step. That is true
-// of all steps except notifications and address claims.
-func (r *Rung) locksTarget() bool { return r.op.class != ClassTell && !r.op.leased }
+// of all disruptive steps except reactions.
+func (r *Rung) locksTarget() bool { return r.isDisruptive() && !r.isReaction }
+
+// isDisruptive reports whether the step does more than notify or claim an address.
+func (r *Rung) isDisruptive() bool { return r.op.class != ClassTell && !r.op.leased }
 
 // isEmpty reports whether the step has no action at all. See Rule.WithoutStepsAbove.
 func (r *Rung) isEmpty() bool { return r.Do.Op == "" && len(r.Tell) == 0 }

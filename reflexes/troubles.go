@@ -182,7 +182,7 @@ func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 // such as a cooldown or maintenance, ends the block instead.
 func (inst *ruleInstance) noteBlocked(now Uptime, reason Reason) {
 	switch reason {
-	case ReasonAsking, ReasonListening:
+	case ReasonAsking, ReasonListening, ReasonPaced:
 	case ReasonRequested, ReasonDeploying, ReasonOwnAct, ReasonDepth, ReasonMuted, ReasonCooldown, ReasonNeedless, ReasonLease, ReasonOver:
 		inst.blockedSince = unset
 	default:

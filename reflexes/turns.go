@@ -77,7 +77,7 @@ type crossHostActionQueue struct {
 	idleRepeats int // how many more times PhaseIdle is announced
 }
 
-func (r *Rung) isStaggeredAcrossHosts() bool { return r.locksTarget() && !r.restartsExitedCopy }
+func (r *Rung) isStaggeredAcrossHosts() bool { return r.isDisruptive() && !r.restartsExitedCopy }
 
 // applyPeerProgress takes in the other hosts' progress with this rule's action. It works out whether enough hosts are
 // affected that they must take turns, and whose results this host has to wait for.
@@ -270,6 +270,10 @@ func (m *stateMachine) recordIfActionWorked(now Uptime, inst *ruleInstance) {
 
 func (m *stateMachine) actionHelped(now Uptime, inst *ruleInstance) bool {
 	switch {
+	case inst.currentStep().isReaction && inst.effectChecked && inst.tries == 0:
+		// Events may come faster than a target settles, so the time counts from the first reaction of the trial.
+		healthy := !inst.rule.firesOnEachEvent() || inst.actionTarget.healthyFor(now, settleTime)
+		return !inst.lastFailed && now >= inst.trialStart+settleTime && healthy
 	case inst.rule.firesOnEachEvent():
 		// This rule fires on every outside event, such as a file change, so it has no condition that the action could clear.
 		// Count the action as a success if it ended without an error and its target is healthy.

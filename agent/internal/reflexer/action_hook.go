@@ -33,8 +33,8 @@ type hookRunner struct {
 	host     hostAccess
 	requests *leaderRequests
 
-	slots chan struct{} // semaphore: one element for each running hook
-
+	// The semaphores have one element for each running hook. Reactions have their own, so that they delay no repair.
+	slots, reactionSlots chan struct{}
 }
 
 func (r *hookRunner) checkStepAllowed(rule *reflexes.Rule, step *reflexes.Rung) error {
@@ -51,9 +51,13 @@ func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, 
 		return "", err
 	}
 
+	slots := r.slots
+	if o.Reaction {
+		slots = r.reactionSlots
+	}
 	select {
-	case r.slots <- struct{}{}:
-		defer func() { <-r.slots }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	case <-time.After(hookQueueTimeout):
 		return "", actionSkippedError{fmt.Errorf("%d other hooks are running", maxConcurrentHooks)}
 	case <-ctx.Done():

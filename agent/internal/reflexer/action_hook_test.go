@@ -23,3 +23,14 @@ func TestHookWaitsALimitedTimeForAFreeSlot(t *testing.T) {
 		}
 	})
 }
+
+func TestReactionsTakeNoSlotOfARepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &hookRunner{consents: consents{allowRun: true}, slots: make(chan struct{}, 1), reactionSlots: make(chan struct{}, 1)}
+		n.reactionSlots <- struct{}{}
+		o := ApprovedAction{PermittedAction: reflexes.PermittedAction{Do: intent.Action{Op: "run", Target: "/bin/true"}, Reaction: true}}
+		if _, err := n.run(t.Context(), o); !errors.Is(err, ErrNotDone) {
+			t.Errorf("with only the slot of a repair free: %v", err)
+		}
+	})
+}

@@ -246,7 +246,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, consents: cfg.consents()}
 	hooks := &hookRunner{
 		self: cfg.Mesh.Self, freeze: cfg.Freeze, consents: cfg.consents(), host: newHostAccess(cfg), requests: requests,
-		slots: make(chan struct{}, maxConcurrentHooks),
+		slots: make(chan struct{}, maxConcurrentHooks), reactionSlots: make(chan struct{}, maxConcurrentHooks),
 	}
 
 	r.actions = &actionRunner{

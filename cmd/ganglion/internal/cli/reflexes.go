@@ -143,13 +143,14 @@ func showReflex(c *cli, r api.LocalReflex) {
 	}
 	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, admit.RuleName(r.Name, r.App)))
 	for _, line := range [][2]string{
-		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
+		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"for_checks", d.ForChecks}, {"every", durationOrEmpty(d.Every)},
+		{"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
 		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)},
 		{"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
 		{"stage", phrase.Printable(r.Stage)}, {"error", phrase.Printable(r.Error)},
 	} {
 		if line[1] != "" {
-			fmt.Fprintf(c.out, "  %-9s  %s\n", line[0], line[1])
+			fmt.Fprintf(c.out, "  %-10s  %s\n", line[0], line[1])
 		}
 	}
 
