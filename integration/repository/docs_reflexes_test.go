@@ -10,7 +10,7 @@ import (
 
 // TestDocumentedRuleReplaysGiveTheirOutput runs the rehearsals of the page on reflexes against its rules.hcl, and compares their output exactly.
 func TestDocumentedRuleReplaysGiveTheirOutput(t *testing.T) {
-	const page = "docs/reflexes.md"
+	const page = "docs/reflexes/README.md"
 	dir := t.TempDir()
 	_, rules, _ := strings.Cut(text(t, page), "# rules.hcl\n")
 	rules, _, _ = strings.Cut(rules, "```")

@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "write docs/fields.md")
 var blockPages = map[string]string{
 	"app": "apps", "build": "images", "volume": "data", "mount": "data", "mirror": "backups", "backup": "backups",
 	"secret": "secrets", "update": "updates", "file": "app-files", "network": "network", "route": "ingress",
-	"reflex": "reflexes", "sense": "reflexes/senses", "backup_target": "reference/backups", "ingress": "ingress",
+	"reflex": "reflexes/README", "sense": "reflexes/senses", "backup_target": "reference/backups", "ingress": "ingress",
 	"dns_hook": "certificates", "notify": "notify", "host": "hosts",
 }
 

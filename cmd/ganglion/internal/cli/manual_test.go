@@ -27,7 +27,7 @@ import (
 
 // manualPages are the pages whose console blocks TestManualShowsRealOutput types.
 var manualPages = []string{
-	"README.md", "docs/guide.md", "docs/compose.md", "docs/apps.md", "docs/updates.md", "docs/ingress.md", "docs/reflexes.md",
+	"README.md", "docs/guide.md", "docs/compose.md", "docs/apps.md", "docs/updates.md", "docs/ingress.md", "docs/reflexes/README.md",
 	"docs/notify.md", "docs/events.md", "docs/backups.md", "docs/maintenance.md",
 }
 
@@ -37,7 +37,8 @@ var manualPages = []string{
 func TestManualShowsRealOutput(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, name := range manualPages {
-		t.Run(filepath.Base(name), func(t *testing.T) {
+		short := strings.TrimPrefix(name, "docs/")
+		t.Run(short, func(t *testing.T) {
 			path := filepath.Join(tiertest.Root(t), name)
 			page, err := os.ReadFile(path)
 			if err != nil {
@@ -47,7 +48,7 @@ func TestManualShowsRealOutput(t *testing.T) {
 				t.Fatal("the page shows no output")
 			}
 
-			r := &reader{page: filepath.Base(name)}
+			r := &reader{page: short}
 			if bytes.Contains(page, []byte("backup_target")) {
 				r.repository = restictest.Quick(t)
 				t.Setenv("PATH", restictest.HurriedPath(t))
