@@ -383,7 +383,7 @@ func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 	case inst.step+1 < len(inst.rule.Rungs):
 		inst.step++
 		inst.tries = 0
-	case step.restartsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
+	case step.restartsExitedCopy, step.stopsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
 	case inst.targetAbsent: // the action had nothing to act on, so it has not failed
 	case inst.rule.firesOnEachEvent(): // the rule is meant to fire on every event, so firing again is no sign of failure
 	default:

@@ -53,6 +53,9 @@ func (mt muteTable) findActiveMute(now Uptime, inst *ruleInstance, t Target) (Re
 	var found actionMute
 	consider := func(rule string, t Target) {
 		for _, deploying := range [2]bool{false, true} {
+			if deploying && inst.currentStep().stopsExitedCopy {
+				continue // a program that refuses its settings exits at its start
+			}
 			if m, ok := mt[muteKey{rule, t, deploying}]; ok && m.until > now && m.until > found.until {
 				found = m
 			}

@@ -80,8 +80,19 @@ func (b *ruleBuilder) resolveApp(step *Rung) {
 	case step.app != "" && r.App != "" && step.app != r.App && !strings.HasPrefix(step.app, r.App+"/"):
 		b.fail(path, "a reflex of app %s cannot act on %.60s; declare it outside of the app", r.App, step.app)
 	}
-	step.restartsExitedCopy = step.Do.Op == "restart" && slices.Equal(r.edgeCounters, []VarID{ExitCount}) &&
-		(step.app == "" || r.Scope == ScopeCopy && step.app == r.pattern)
+	onExitedCopy := slices.Equal(r.edgeCounters, []VarID{ExitCount}) && (step.app == "" || r.Scope == ScopeCopy && step.app == r.pattern)
+	step.restartsExitedCopy, step.stopsExitedCopy = onExitedCopy && step.Do.Op == "restart", onExitedCopy && step.Do.Op == "stop"
+}
+
+// StopsExitedCopies reports whether the rule may stop a copy because of its exit.
+func (r *Rule) StopsExitedCopies() bool {
+	return !r.Observe && slices.ContainsFunc(r.Rungs, func(step Rung) bool { return step.stopsExitedCopy })
+}
+
+// IsAboutCopiesOf reports whether the rule's scope selects a copy of the app.
+func (r *Rule) IsAboutCopiesOf(app string) bool {
+	pattern, _, _ := strings.Cut(r.pattern, "/")
+	return r.Scope == ScopeCopy && matchesPattern(pattern, app)
 }
 
 // checkMeshWideAction checks that a mesh-wide action fits the rule's scope and condition.

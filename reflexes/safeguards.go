@@ -76,6 +76,8 @@ func (sg *safeguards) checkMeshSafeguards(now Uptime, inst *ruleInstance, inputs
 		return ReasonFrozen
 	case step.restartsExitedCopy:
 		return ReasonNone // restarting an exited copy disturbs nothing
+	case step.stopsExitedCopy && !inputs.Scarce && !inputs.Listening:
+		return ReasonNone
 	case step.op.leased:
 		return sg.checkMeshWidePreconditions(now, inst, inputs)
 	}

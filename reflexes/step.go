@@ -18,6 +18,9 @@ type Rung struct {
 	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
 	restartsExitedCopy bool
 	isReaction         bool // see IsReaction
+	// stopsExitedCopy is set if the step stops a copy because of its exit. That takes nothing down, and no improvement is
+	// expected of it.
+	stopsExitedCopy bool
 	// app is the app or copy to act on, if that is not the rule's own target.
 	app string
 	// unit is the systemd unit that the action names, as in restart("unit:nginx.service").

@@ -77,7 +77,9 @@ type crossHostActionQueue struct {
 	idleRepeats int // how many more times PhaseIdle is announced
 }
 
-func (r *Rung) isStaggeredAcrossHosts() bool { return r.isDisruptive() && !r.restartsExitedCopy }
+func (r *Rung) isStaggeredAcrossHosts() bool {
+	return r.isDisruptive() && !r.restartsExitedCopy && !r.stopsExitedCopy
+}
 
 // applyPeerProgress takes in the other hosts' progress with this rule's action. It works out whether enough hosts are
 // affected that they must take turns, and whose results this host has to wait for.

@@ -21,7 +21,7 @@ func (c *copyPlan) applyReport() {
 	}
 }
 
-// isStoppedByUser reports whether a user has stopped the copy, as opposed to a stop for a move.
+// isStoppedByUser reports whether a user or a user's reflex has stopped the copy, as opposed to a stop for a move.
 func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" }
 
 // isConfirmedStopped reports whether the host has received the instruction to stop the copy, and reports no process for it.

@@ -88,6 +88,9 @@ func (p *planner) decide() Decision {
 		return p.draft.out
 	}
 
+	// These commands come first. They change the revision, so placements that were decided without them are rejected.
+	p.draft.out.Commands = p.view.ruleStopsToCommit()
+
 	p.stagedRules.plan()
 	p.antiAffinity.plan()
 	p.groups.plan()

@@ -29,7 +29,7 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 		if c.Leaving != "" && c.noPlaceReason == "" {
 			t.leaving++
 		}
-		if c.healthy || c.isStoppedByUser() {
+		if c.healthy || c.isStoppedByUser() && !c.isStoppedOnTrial() {
 			continue
 		}
 		if !absent {

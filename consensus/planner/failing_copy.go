@@ -20,6 +20,9 @@ func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 	if len(c.failedHosts()) >= state.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run
 		return ""
 	}
+	if c.obs.StoppedBy != "" {
+		return "" // the state lacks the stop while some voter is too old to store it
+	}
 	if c.host.obs.Cordon == topology.CordonDiskFull && (c.host.obs.Unmeasured || c.hasUndeclaredData()) {
 		return "" // the copy may have filled the disk, and would fill the next
 	}

@@ -97,8 +97,8 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 
 	for _, c := range a.allCopies() {
 		switch {
-		case c.isOutdated() || c.Stopped:
-		case c.failedAtCurrentVersion():
+		case (c.isOutdated() || c.Stopped) && !c.isStoppedOnTrial():
+		case c.failedAtCurrentVersion(), c.isStoppedOnTrial():
 			if p.fail(a, a.failureReason(c)); a.halted {
 				return
 			}
@@ -140,6 +140,8 @@ func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 func (a *appPlan) failureReason(c *copyPlan) string {
 	why := c.obs.Why
 	switch {
+	case c.isStoppedOnTrial():
+		why = "it was stopped by reflex " + c.stoppedByRule()
 	case c.obs.Failed:
 	case c.failedAfterHealthy():
 		why = c.readinessLossText()
@@ -218,6 +220,9 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 func (p *rolloutPlanner) advance(a *appPlan) {
 	if a.halted || a.Stopped || !a.isChanging() || slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.changed }) {
 		return
+	}
+	if slices.ContainsFunc(a.copies, (*copyPlan).isStoppedOnTrial) {
+		return // with on_failure = forward, the rollout waits until the copy is started
 	}
 	if a.Spec.PerHost && len(a.copies) == 0 && !slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.reporting }) {
 		return // no host has reported yet, so having zero copies does not mean that the rollout is done
@@ -346,7 +351,7 @@ func (a *appPlan) allCopiesUpdatedAndHealthy() bool {
 
 	proved, idle := 0, 0
 	for _, c := range a.copies {
-		if c.changed || c.isOutdated() && !c.isIgnoredByBudget() {
+		if c.changed || c.isOutdated() && !c.isIgnoredByBudget() || c.startsWithNewVersion() && c.host.reporting {
 			return false
 		}
 		if c.isStoppedByUser() {

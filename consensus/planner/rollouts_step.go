@@ -18,7 +18,7 @@ func (p *rolloutPlanner) step(a *appPlan) {
 	p.withdrawTrafficFromNextCopies(a)
 	for _, turn := range []changePriority{priorityBroken, priorityUnready, priorityReady} {
 		for _, c := range a.sortPrimariesLast(a.copiesInUpdateOrder()) {
-			if c.changePriority() == turn && c.canChange() && !c.isStoppedByUser() {
+			if c.changePriority() == turn && c.canChange() && (!c.isStoppedByUser() || c.startsWithNewVersion()) {
 				p.changeCopy(a, c, &t)
 			}
 		}
@@ -27,7 +27,7 @@ func (p *rolloutPlanner) step(a *appPlan) {
 	// Copies that a user has stopped are updated last, once all others are healthy at the new version.
 	if t.tryingNewVersion == 0 && t.unhealthy == 0 && t.outdated == 0 {
 		for _, c := range a.copies {
-			if !c.isStoppedByUser() || !c.canChange() || p.draft.reachedChangeLimit() {
+			if !c.isStoppedByUser() || c.startsWithNewVersion() || !c.canChange() || p.draft.reachedChangeLimit() {
 				continue
 			}
 			if c.fitsInPlace(a.Version) {

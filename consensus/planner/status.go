@@ -213,7 +213,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Selected = o.Selected.Ports()
 		}
 		if c.isStoppedByUser() && o.State == topology.CopyStopped && !a.IsJob() {
-			o.Why = "stopped; start it with: " + c.startCommand()
+			o.Why = c.stoppedText()
 		} else if cs.GaveUp {
 			o.Why += "; it is never restarted; to run it again: " + c.startCommand()
 		}
@@ -280,8 +280,10 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	}
 
 	switch {
-	case a.Stopped || a.isEachCopyStopped():
+	case a.Stopped:
 		return topology.AppStopped, ""
+	case a.isEachCopyStopped():
+		return topology.AppStopped, a.ruleStopReason()
 	case a.Rollout.Outcome == topology.OutcomeHeld:
 		return topology.AppHeld, st.Rollout.Reason
 	case a.isChanging() && a.Rollout.Reason != "" && !a.isRollingBack():
@@ -301,7 +303,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	case st.AllDone():
 		return topology.AppSteady, st.Copies[0].Why
 	default:
-		return topology.AppSteady, ""
+		return topology.AppSteady, a.ruleStopReason()
 	}
 }
 

@@ -8,9 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// isEachCopyStopped reports whether users have stopped all copies of the app one by one.
+// isEachCopyStopped reports whether users or reflexes have stopped all copies of the app one by one. A stop by a reflex
+// does not count during the rollout of a new version, which either ends that stop or fails by it.
 func (a *appPlan) isEachCopyStopped() bool {
-	if len(a.StoppedCopies) == 0 {
+	if len(a.StoppedCopies)+len(a.RuleStops) == 0 {
 		return false
 	}
 	var numbers []int
@@ -20,7 +21,10 @@ func (a *appPlan) isEachCopyStopped() bool {
 	for _, c := range a.allCopies() {
 		numbers = append(numbers, c.N)
 	}
-	return len(numbers) > 0 && !slices.ContainsFunc(numbers, func(n int) bool { return !slices.Contains(a.StoppedCopies, n) })
+	shouldRun := func(n int) bool {
+		return !slices.Contains(a.StoppedCopies, n) && (a.RuleStops[n].Version != a.Version || a.NewVersionNotYetStable())
+	}
+	return len(numbers) > 0 && !slices.ContainsFunc(numbers, shouldRun)
 }
 
 // stopState returns CopyStatus.Stop. A copy that stops only for a move has none.

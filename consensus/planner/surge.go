@@ -213,7 +213,7 @@ func (p *surgePlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 func (a *appPlan) isNumberFreeForSurge(n int) bool {
 	key := topology.CopyKey{App: a.Spec.Name, N: n}
 	_, stopped := slices.BinarySearch(a.StoppedCopies, n)
-	return !stopped && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && a.LastHosts[n] == "" &&
+	return !stopped && a.RuleStops[n].Rule == "" && !a.hasCopyNumber(n) && !a.hasDataForCopy(n) && a.LastHosts[n] == "" &&
 		len(a.view.orphans[key]) == 0 && !a.view.isDirectoryInUse(key)
 }
 

@@ -227,6 +227,8 @@ func (d *commandDispatcher) dispatch(c Command) *topology.Rejected {
 		return d.apps.setRunning(*c.SetRunning)
 	case c.RestartApp != nil:
 		return d.apps.restart(*c.RestartApp)
+	case c.RuleStop != nil:
+		return d.apps.recordRuleStop(*c.RuleStop)
 	case c.EnrolHost != nil:
 		return d.hosts.enrol(*c.EnrolHost)
 	case c.RemoveHost != nil:

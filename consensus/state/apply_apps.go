@@ -288,12 +288,12 @@ func (ed *appEditor) setRunning(c SetRunning) *topology.Rejected {
 		next.StoppedCopies = addOrRemoveSorted(e.StoppedCopies, *c.N, c.Stopped)
 	}
 
-	if next.Stopped == e.Stopped && slices.Equal(next.StoppedCopies, e.StoppedCopies) {
-		return nil
+	if next.Stopped != e.Stopped || !slices.Equal(next.StoppedCopies, e.StoppedCopies) {
+		next.Modified = ed.tx.index
+		ed.tx.setApp(next)
+		ed.tx.applyStoppedStateToCopies(next)
 	}
-	next.Modified = ed.tx.index
-	ed.tx.setApp(next)
-	ed.tx.applyStoppedStateToCopies(next)
+	ed.tx.overrideRuleStops(c.App, c.N)
 	return nil
 }
 
@@ -314,6 +314,7 @@ func (ed *appEditor) restart(c RestartApp) *topology.Rejected {
 			next.Rollout = topology.Rollout{Version: e.Version, Started: ed.tx.index}
 		}
 		ed.tx.setApp(next)
+		ed.tx.overrideRuleStops(c.App, nil)
 		return nil
 	}
 
@@ -321,6 +322,7 @@ func (ed *appEditor) restart(c RestartApp) *topology.Rejected {
 	if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 		return unknownCopy("restart", key)
 	}
+	ed.tx.clearRuleStop(key)
 	p, _ := ed.state.Placement(key)
 	p.Ended = nil
 	ed.tx.putPlacement(p)

@@ -230,15 +230,16 @@ func (p Placement) SameHostVersionAndPorts(other Placement) bool {
 	return p.Host == other.Host && p.Version == other.Version && p.Leaving == "" && other.Leaving == "" && maps.Equal(p.Ports, other.Ports)
 }
 
-// WantsCopyStopped reports whether the host must keep a copy stopped: because a user stopped it, because it is moving to another
-// host, or because its job run is over.
+// WantsCopyStopped reports whether the host must keep a copy stopped: because a user or a reflex stopped it, because it is moving to
+// another host, or because its job run is over.
 func (a App) WantsCopyStopped(p Placement) bool {
 	_, one := slices.BinarySearch(a.StoppedCopies, p.N)
-	return a.Stopped || one || p.Leaving != "" || a.IsFinishedJobRun(p)
+	return a.Stopped || one || p.Leaving != "" || a.IsFinishedJobRun(p) || a.StoppedByRule(p) != ""
 }
 
-// clearStoppedMark removes a copy's number from App.StoppedCopies, so that a later copy with that number starts.
+// clearStoppedMark removes a copy's number from App.StoppedCopies and App.RuleStops, so that a later copy with that number starts.
 func (ed *placementEditor) clearStoppedMark(k topology.CopyKey) {
+	ed.tx.clearRuleStop(k)
 	e, ok := ed.state.apps.Get([]byte(k.App))
 	if !ok {
 		return

@@ -38,6 +38,9 @@ type Assignment struct {
 	// MayMigrate is set if the copy's first start may migrate data; see App.MayRunDataMigration. Only agents before
 	// WriterLevel read it, and then spare that start. It is always false below mesh level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
+	// StoppedBy names the reflex that is the only reason for Placement.Stopped. The host may then start the copy at a user's
+	// request.
+	StoppedBy string `json:"stopped_by,omitempty"`
 	// Guard is zero below mesh level WriterLevel.
 	Guard DataGuard `json:"guard,omitzero"`
 	// PortClients has intent.App.PortClients for each port at which the host must restrict the clients.
@@ -122,7 +125,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		app, _ := s.apps.Get([]byte(p.App))
 		assignment := app.assignmentFor(*p)
 		assignment.Borrowed, assignment.MayMigrate = s.volumesOwnedByOtherCopies(assignment), s.level >= LineageLevel && app.MayRunDataMigration(*p)
-		assignment.Surge = p.Surge && s.level >= WriterLevel
+		assignment.Surge, assignment.StoppedBy = p.Surge && s.level >= WriterLevel, s.ruleStopForHost(app.App, *p)
 		if s.level >= WriterLevel {
 			assignment.Guard, assignment.PortClients = app.dataGuardFor(p.Version), app.portClientsFor(assignment.Spec)
 		}

@@ -76,6 +76,7 @@ type Command struct {
 	Boundaries       *topology.Boundaries   `json:"set_boundaries,omitempty"`
 	SelfCordon       *SelfCordonSetting     `json:"set_self_cordon,omitempty"`
 	Dismiss          *DismissAppWarnings    `json:"dismiss,omitempty"`
+	RuleStop         *RecordRuleStop        `json:"record_rule_stop,omitempty"`
 	Batch            *Batch                 `json:"batch,omitempty"`
 	StageRestore     *Restore               `json:"stage_restore,omitempty"` // stores a part of a large restore; see State.RestoreCommands
 

@@ -89,6 +89,9 @@ type CopyFacts struct {
 	Failed bool `json:"failed,omitempty" cbor:"Failed"`
 	// GaveUp is true if the copy has failed in its only run; see intent.App.RunsOnce.
 	GaveUp bool `json:"gave_up,omitempty" cbor:"-"`
+	// StoppedBy names the reflex that has stopped this generation. Resumed is true if a user has since started it on its host.
+	StoppedBy string `json:"stopped_by,omitempty" cbor:"-"`
+	Resumed   bool   `json:"resumed,omitempty" cbor:"-"`
 	// Spared is true while the host waits for run.before or for the start of a copy with data, and sees progress. The
 	// copy then has no deadline.
 	Spared bool `json:"spared,omitempty" cbor:"-"`

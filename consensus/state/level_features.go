@@ -44,6 +44,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the home of a copy with a writable mount", Fields: []string{
 		"state.UpdatePlacements.Remember", "state.App.LastHosts", "state.DismissAppWarnings.MountHome", "state.App.MountHomeKnown",
 	}},
+	{Level: WriterLevel, Name: "the record of a copy that a reflex has stopped", Fields: []string{"state.Command.RuleStop", "state.App.RuleStops"}},
 	{Level: WriterLevel, Name: "no_backup of an app", Fields: []string{"intent.App.NoBackup"}},
 	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
 		"state.Command.StageRestore", "state.Restore.Part", "state.stateSnapshot.StagedRestore",

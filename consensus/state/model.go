@@ -56,6 +56,8 @@ type App struct {
 	Homes []Home `json:"homes,omitempty"`
 	// LastHosts has the host of each copy that has lost its placement, and has left files there outside of volumes.
 	LastHosts map[int]string `json:"last_hosts,omitempty"`
+	// RuleStops has the copies that reflexes have stopped, by number.
+	RuleStops map[int]RuleStop `json:"rule_stops,omitempty"`
 	// MountHomeKnown is set once a user has declared or dismissed the app in a mesh in which a writable mount gives a home.
 	MountHomeKnown bool `json:"mount_home_known,omitempty"`
 	// KeepsWorkers is set if workers could get the app's secrets or volumes below WriterLevel, and so still may.

@@ -274,6 +274,7 @@ func (ed *restorer) restoreDeleted(saved App) *topology.Rejected {
 	next.Created = saved.Created             // it is the same app: hosts may have its data still
 	next.Homes = withoutHolders(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies, next.KeptOpen = saved.Stopped, saved.StoppedCopies, saved.KeptOpen
+	next.RuleStops = saved.RuleStops
 	if ed.state.level >= BatchLevel { // retention and restores need to know which backups have passed and failed
 		next.Proofs, next.FailedBackups, next.Overwritten = slices.Clone(saved.Proofs), saved.FailedBackups, saved.Overwritten
 		for i := range next.Proofs {

@@ -112,6 +112,9 @@ func (t *txn) putPlacement(p Placement) {
 	if wasPlaced && old.Host != p.Host {
 		t.unplace(p.Key())
 	}
+	if app.StoppedByRule(p) == "" {
+		t.clearRuleStop(p.Key()) // the stop was of another version, and must not return with a rollback
+	}
 	p.Generation, p.Stopped, p.Reload = t.index, app.WantsCopyStopped(p), Reload{}
 	if wasPlaced {
 		p.Reload = planInPlaceReload(app.App, *old, p)

@@ -243,6 +243,14 @@ func (l *lifeLeased) Extend(ctx context.Context, token uint64, deadline time.Dur
 	return l.Leased.Extend(ctx, token, deadline)
 }
 
+// Freeze implements workload.Freezable.
+func (l *lifeLeased) Freeze(ctx context.Context, hold bool) error {
+	if err := l.d.alive(ctx); err != nil {
+		return err
+	}
+	return l.Leased.(workload.Freezable).Freeze(ctx, hold)
+}
+
 type lifeHandle struct {
 	workload.Handle
 	d *lifeDriver

@@ -33,7 +33,8 @@ type copyAssignment struct {
 	unfilledReason  string // why a placeholder for an address or secret cannot be filled yet; empty if all are
 	secretLost      bool   // the mesh cannot provide a secret
 
-	stoppedOnRequest bool // the leader has recorded a request to stop the copy
+	stoppedOnRequest bool   // the leader has recorded a request to stop the copy
+	stoppedBy        string // the reflex that has stopped the copy, if nothing else keeps it stopped
 
 	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed
@@ -71,7 +72,7 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 		assigned.target.Ended = (*workload.RunEnd)(p.Ended)
 	}
 	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
-		assigned.target.Stopped = "stopped on request"
+		assigned.target.Stopped, assigned.stoppedBy = "stopped on request", a.StoppedBy
 	}
 
 	assigned.spec = workload.Spec{

@@ -2,7 +2,9 @@ package copies
 
 import (
 	"errors"
+	"log/slog"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -274,5 +276,16 @@ func TestHangingHealthCheckRestartsACopyLaterOnAStarvedHost(t *testing.T) {
 				r.kill()
 			})
 		})
+	}
+}
+
+func TestLocalStopsOfTheLastReleaseAreRead(t *testing.T) {
+	dir := t.TempDir()
+	web := copyOf("web", 0)
+	if err := writeFile(filepath.Join(dir, localFile), map[workload.CopyID]uint64{web: 7}); err != nil {
+		t.Fatal(err)
+	}
+	if stops, err := loadLocallyStoppedCopies(dir, slog.New(slog.DiscardHandler)); err != nil || stops[web] != (localStop{Generation: 7}) {
+		t.Errorf("read %+v, %v", stops, err)
 	}
 }

@@ -10,9 +10,32 @@ import (
 // freezeRetry is the retry delay after the driver has failed to disable or re-enable automatic restarts.
 const freezeRetry = time.Second
 
-// areRestartsFrozen reports whether a freeze forbids all restarts of an app's copies.
-func (m *Manager) areRestartsFrozen(app string) bool {
-	return app != workload.IngressApp && m.cfg.Frozen(app).Hard
+// exitRuleDelay is how long the restart of a copy waits for a reflex that may stop the copy because of its exit.
+const exitRuleDelay = time.Second
+
+// SetExitRules names the apps whose copies a reflex may stop when they exit, or none with nil. Only the agent restarts such a
+// copy, and not before exitRuleDelay. mayStop must not block.
+func (m *Manager) SetExitRules(mayStop func(app string) bool) {
+	var next *func(string) bool
+	if mayStop != nil {
+		next = &mayStop
+	}
+	if m.exitRules.Swap(next) != next {
+		m.NotifyFreezeChanged()
+	}
+}
+
+// minRestartDelay returns the least time between the exit of an app's copy and its automatic restart.
+func (m *Manager) minRestartDelay(app string) time.Duration {
+	if mayStop := m.exitRules.Load(); mayStop != nil && (*mayStop)(app) {
+		return exitRuleDelay
+	}
+	return 0
+}
+
+// onlyAgentRestarts reports whether systemd and keepers must not restart an app's copies, because of a hard freeze or a reflex.
+func (m *Manager) onlyAgentRestarts(app string) bool {
+	return app != workload.IngressApp && (m.cfg.Frozen(app).Hard || m.minRestartDelay(app) > 0)
 }
 
 // syncFreezeToDriver disables and re-enables the driver's automatic restarts as an operator forbids or allows them
@@ -28,7 +51,7 @@ func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 		case <-m.freezeChanged:
 		case <-retry.C:
 		}
-		if err := d.Freeze(ctx, m.areRestartsFrozen); err != nil && ctx.Err() == nil {
+		if err := d.Freeze(ctx, m.onlyAgentRestarts); err != nil && ctx.Err() == nil {
 			m.log.Warn("pass the freeze to the driver; trying again", "error", err)
 			retry.Reset(freezeRetry)
 		}

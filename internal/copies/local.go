@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,9 +17,43 @@ var ErrUnknownCopy = errors.New("no such copy on this host")
 
 const localFile = "local-stops.json"
 
-// locallyStoppedCopies maps each copy that StopLocal stopped to its generation. A later decision of
-// the mesh makes a new generation, which ends the stop.
-type locallyStoppedCopies map[workload.CopyID]uint64
+// locallyStoppedCopies has the copies that were stopped on this host.
+type locallyStoppedCopies map[workload.CopyID]localStop
+
+// localStop applies to one generation of a copy. A later decision of the mesh makes a new generation, which ends the stop.
+type localStop struct {
+	Generation uint64 `json:"generation"`
+	Rule       string `json:"rule,omitempty"` // the reflex that has stopped the copy; empty for a user's stop
+	// Resumed is set if a user has started a copy that a reflex had stopped. It overrides the mesh's record of that stop.
+	Resumed bool `json:"resumed,omitempty"`
+}
+
+// MarshalJSON writes a user's stop as its generation alone.
+func (s localStop) MarshalJSON() ([]byte, error) {
+	if s == (localStop{Generation: s.Generation}) {
+		return json.Marshal(s.Generation)
+	}
+	type fields localStop
+	return json.Marshal(fields(s))
+}
+
+// UnmarshalJSON reads both forms that MarshalJSON writes.
+func (s *localStop) UnmarshalJSON(data []byte) error {
+	if json.Unmarshal(data, &s.Generation) == nil {
+		return nil
+	}
+	type fields localStop
+	return json.Unmarshal(data, (*fields)(s))
+}
+
+// resume ends the stop of a copy.
+func (stops locallyStoppedCopies) resume(assigned copyAssignment) {
+	if stop := stops[assigned.id]; stop.Rule == "" && !stop.Resumed && assigned.stoppedBy == "" {
+		delete(stops, assigned.id)
+		return
+	}
+	stops[assigned.id] = localStop{Generation: assigned.target.Generation, Resumed: true}
+}
 
 func loadLocallyStoppedCopies(dir string, log *slog.Logger) (locallyStoppedCopies, error) {
 	stops := locallyStoppedCopies{}
@@ -44,17 +79,32 @@ func writeFile(path string, v any) error {
 // StopLocal stops a copy without asking the leader. The stop survives restarts of the agent and lasts until StartLocal,
 // RestartLocal or a later decision of the mesh about the copy. StopLocal does not wait for the copy to exit.
 func (m *Manager) StopLocal(id workload.CopyID) error {
-	return m.updateLocallyStoppedCopies("stop", id, func(stops locallyStoppedCopies, o copyAssignment) { stops[id] = o.target.Generation })
+	return m.updateLocallyStoppedCopies("stop", id, func(stops locallyStoppedCopies, o copyAssignment) {
+		stops[id] = localStop{Generation: o.target.Generation}
+	})
 }
 
-// StartLocal lets a copy run again that was stopped with StopLocal. It does not start a copy that the mesh has stopped.
+// StopByRule is StopLocal for a reflex. The copy's report names the rule, so that the mesh keeps the copy stopped on any host.
+// It leaves a copy alone that has yet to take up a new generation, because the rule has judged the previous one.
+func (m *Manager) StopByRule(id workload.CopyID, rule string) error {
+	return m.updateLocallyStoppedCopies("stop", id, func(stops locallyStoppedCopies, o copyAssignment) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		stop, exists := stops[id]
+		if r := m.runners[id]; r != nil && r.published.st.Generation == o.target.Generation && (!exists || stop.Resumed) {
+			stops[id] = localStop{Generation: o.target.Generation, Rule: rule}
+		}
+	})
+}
+
+// StartLocal lets a copy run again that StopLocal or a reflex has stopped. It does not start a copy that the mesh has stopped.
 func (m *Manager) StartLocal(id workload.CopyID) error {
-	return m.updateLocallyStoppedCopies("start", id, func(stops locallyStoppedCopies, _ copyAssignment) { delete(stops, id) })
+	return m.updateLocallyStoppedCopies("start", id, locallyStoppedCopies.resume)
 }
 
 // RestartLocal restarts a copy now, regardless of any back-off. It also undoes an earlier call of StopLocal.
 func (m *Manager) RestartLocal(id workload.CopyID) error {
-	return m.updateLocallyStoppedCopies("restart", id, func(stops locallyStoppedCopies, _ copyAssignment) { delete(stops, id) })
+	return m.updateLocallyStoppedCopies("restart", id, locallyStoppedCopies.resume)
 }
 
 // updateLocallyStoppedCopies edits the list of copies that were stopped with "ganglion stop --local". It saves the list before the
@@ -70,7 +120,7 @@ func (m *Manager) updateLocallyStoppedCopies(verb string, id workload.CopyID, fn
 	if !ok {
 		return fmt.Errorf("%s %s: %w", verb, id, ErrUnknownCopy)
 	}
-	if o.target.Stopped != "" && verb != "stop" {
+	if o.target.Stopped != "" && o.stoppedBy == "" && verb != "stop" {
 		return fmt.Errorf("%s %s: the mesh has stopped it; use ganglion start without --local", verb, id)
 	}
 
@@ -121,19 +171,28 @@ const locallyStopped = "stopped on this host; start it with: ganglion start --lo
 // leader has since removed or given a new generation, which cancels such a stop. The caller holds mu.
 func (m *Manager) listLocallyStoppedCopies() locallyStoppedCopies {
 	stops := locallyStoppedCopies{}
-	for id, gen := range m.localStops {
-		if o, ok := m.assignments[id]; ok && o.target.Generation == gen {
-			stops[id] = gen
+	for id, stop := range m.localStops {
+		if o, ok := m.assignments[id]; ok && o.target.Generation == stop.Generation {
+			stops[id] = stop
 		}
 	}
 	return stops
 }
 
 // effectiveAssignment returns the assignment that the runner should follow. That is the leader's assignment, marked as stopped if
-// a user has stopped the copy on this host, or if a singleton lacks its lease. The caller holds mu.
+// a user or a reflex has stopped the copy on this host, or if a singleton lacks its lease. The caller holds mu.
 func (m *Manager) effectiveAssignment(assigned copyAssignment) copyAssignment {
-	if gen, ok := m.localStops[assigned.id]; ok && gen == assigned.target.Generation && assigned.target.Stopped == "" {
+	switch stop, ok := m.localStops[assigned.id]; {
+	case !ok, stop.Generation != assigned.target.Generation, assigned.stoppedOnRequest && assigned.stoppedBy == "":
+	case stop.Resumed:
+		assigned.target.Stopped, assigned.target.Resumed, assigned.stoppedOnRequest, assigned.stoppedBy = "", true, false, ""
+	case stop.Rule != "":
+		assigned.stoppedBy = stop.Rule
+	default:
 		assigned.target.Stopped = locallyStopped + assigned.id.String()
+	}
+	if assigned.stoppedBy != "" {
+		assigned.target.Stopped = "stopped by reflex " + assigned.stoppedBy + "; start it with: ganglion start --local " + assigned.id.String()
 	}
 	return m.markStoppedIfNoLease(assigned)
 }

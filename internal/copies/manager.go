@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -193,6 +194,8 @@ type Manager struct {
 	changedFilesMu sync.Mutex // held while changed files are saved for a move, or restored; locked before mu
 
 	networkMu sync.Mutex // held while a copy's network is looked up or created; locked before mu
+
+	exitRules atomic.Pointer[func(app string) bool] // see SetExitRules
 
 	oneOffsChanged chan struct{} // signalled when a one-off command is assigned or has ended; capacity 1
 

@@ -32,6 +32,7 @@ type CopyReport struct {
 	Selects   []string               // ports routed only to copies that pass a special check, such as "is the primary"
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	Doubtful  bool                   // the copy should get traffic only if no other copy can take it
+	Exited    bool                   // the process has just exited, and the other fields do not show that yet
 	Busy      bool                   // a check has lately been answered late or slowly
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
@@ -54,6 +55,8 @@ type publishedRunnerState struct {
 	loadFailed bool
 
 	dataChanged bool
+	stoppedBy   string
+	resumed     bool
 
 	pending            *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
 	hasPreviousVersion bool               // the copy still follows its previous assignment while the new one waits
@@ -136,6 +139,7 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
 	rep.Crashes, rep.Doubtful, rep.Busy = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != "", s.st.Busy
 	rep.Loading, rep.LoadFailed, rep.DataChanged = s.loading, s.loadFailed && s.st.Failed, s.dataChanged
+	rep.StoppedBy, rep.Resumed = s.stoppedBy, s.resumed
 
 	if rep.Ready && rep.Why == "" {
 		rep.Why = s.st.Doubt
@@ -178,7 +182,8 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
 		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.LapsedWhy == b.LapsedWhy &&
 		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
-		a.Doubtful == b.Doubtful && a.DataChanged == b.DataChanged && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
+		a.Doubtful == b.Doubtful && a.DataChanged == b.DataChanged && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes &&
+		a.StoppedBy == b.StoppedBy && a.Resumed == b.Resumed
 }
 
 // portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
@@ -216,6 +221,9 @@ func (r *runner) publish() {
 
 	v.pending, v.selects = r.pending, r.assignment.app.SelectedPorts()
 	v.dataChanged = r.dataWatch.changed
+	if r.pending == nil { // the report of a waiting copy has the generation that it waits for
+		v.stoppedBy, v.resumed = r.assignment.stoppedBy, r.assignment.target.Resumed
+	}
 	if v.version == "" && v.pending != nil {
 		v.version = v.pending.assignment.target.Version
 	} else if v.pending != nil {

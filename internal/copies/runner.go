@@ -249,7 +249,8 @@ func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
 	for queue := inputs; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
 		freeze := r.m.cfg.Frozen(r.id.App)
 		r.sup.SetFreeze(freeze)
-		r.setSingletonRestartsFrozen(ctx, freeze.Hard)
+		r.sup.SetMinRestartDelay(r.m.minRestartDelay(r.id.App))
+		r.setSingletonRestartsFrozen(ctx, r.m.onlyAgentRestarts(r.id.App))
 		out = r.sup.Step(time.Now(), queue[0])
 		for _, a := range out.Actions {
 			if next := r.executeAction(ctx, a); next != nil {

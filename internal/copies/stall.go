@@ -67,6 +67,7 @@ func (d *runnerStallDetector) markRunnerIdle() {
 func (d *runnerStallDetector) markNotReadyIfStale(rep *CopyReport, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	rep.Exited = d.exited
 	switch age := now.Sub(d.busySince); {
 	case d.busySince.IsZero():
 		return

@@ -112,7 +112,7 @@ func (v Verdict) mainTroubleOrStatusOfApp(st topology.AppStatus) Trouble {
 	case troubleLevelFromCopies(st) != Well:
 		return troubles[0]
 	case st.State == topology.AppStopped || !IsJob(st) && st.Kind != intent.KindPerHost && st.Want+len(st.Copies) == 0:
-		t, r = Trouble{Text: "App " + st.App + " is stopped."}, remedyForStoppedApp(st)
+		t, r = Trouble{Text: "App " + st.App + " is stopped.", Why: t.Why}, remedyForStoppedApp(st)
 	case Worst(troubles) == Critical:
 		return troubles[0]
 	case v.DescribeDownDependencies(st) != "":
@@ -123,6 +123,9 @@ func (v Verdict) mainTroubleOrStatusOfApp(st topology.AppStatus) Trouble {
 	case stopped >= 0 && st.State == topology.AppSteady && !IsJob(st):
 		id := st.Copies[stopped].ID
 		t.Why, r = id+" is stopped.", newRemedy("Start it:", "start", id)
+		if strings.HasPrefix(st.Why, id+" ") { // the status names the reflex that has stopped the copy
+			t.Why = st.Why + "."
+		}
 	case len(troubles) > 0:
 		first := troubles[0]
 		first.Text = phrase.JoinSentences(t.Text, first.Text)

@@ -228,7 +228,7 @@ func (v Verdict) Reason(st topology.AppStatus) string {
 func appStateReason(st topology.AppStatus) string {
 	switch st.State {
 	case topology.AppStopped:
-		return ""
+		return st.Why
 	case topology.AppSteady, topology.AppHeld:
 		return cmp.Or(st.Why, liveProgramStatusText(st.Live))
 	}

@@ -22,6 +22,7 @@ type DesiredState struct {
 	Generation uint64
 	Policy     Policy
 	Stopped    string // why the copy should not run although it is placed here; empty if it should run
+	Resumed    bool   // a user has started the copy after a reflex had stopped it, so its earlier failures do not count
 	Continues  ReloadPolicy
 	Ended      *RunEnd // set if the copy must not start, because it has had its only run
 }

@@ -62,6 +62,7 @@ type Supervisor struct {
 	deferredExits []deferredExit
 
 	freeze            Freeze
+	minRestartDelay   time.Duration
 	heldByFreeze      bool // a hard freeze blocks the restart
 	restartAsked      bool // a restart was requested, and has not begun yet
 	restartAskedWhy   string
@@ -136,6 +137,9 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 }
 
 func (s *Supervisor) onDesiredState(now time.Time, desired *DesiredState, out *Output) {
+	if desired != nil && desired.Resumed && s.desired != nil && !s.desired.Resumed && s.inst == nil && s.generation == desired.Generation {
+		s.resetForGeneration(now, s.generation)
+	}
 	s.hasDesiredState, s.desired = true, desired
 
 	// Replay, in order, the exits that arrived before the desired state was known. The copy may have been restarted since,
@@ -181,6 +185,9 @@ type Freeze struct {
 
 // SetFreeze sets which automatic restarts an operator has suspended. It takes effect from the next call of Step.
 func (s *Supervisor) SetFreeze(freeze Freeze) { s.freeze = freeze }
+
+// SetMinRestartDelay sets the least time between a failure and the automatic restart.
+func (s *Supervisor) SetMinRestartDelay(delay time.Duration) { s.minRestartDelay = delay }
 
 // resetForGeneration clears the state of the previous generation, and begins the given one.
 func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
@@ -359,6 +366,7 @@ func (s *Supervisor) countFailedRun(now time.Time, out *Output) {
 func (s *Supervisor) countFailure(now time.Time, out *Output) {
 	p := s.desired.Policy
 	wait, limitReached := s.backoff.recordRestart(now, p, s.jitter())
+	wait = max(wait, s.minRestartDelay)
 	s.retryAt = now.Add(wait)
 	s.failure.state = StateBackoff
 	s.tries++

@@ -72,7 +72,7 @@ type receivedReport struct {
 // does not count, so that a slow restart is not taken for a failure.
 type UnreadyCopy struct {
 	generation uint64
-	stopping   bool // the copy went straight from ready to stopping, and has not exited yet
+	stopping   bool // the copy went straight from ready to stopping, and has not exited yet; or a reflex has stopped it
 	Since      time.Time
 }
 
@@ -86,7 +86,7 @@ func UnreadySince(previous map[string]UnreadyCopy, r peerapi.Report, now time.Ti
 		}
 		u, ok := previous[c.ID]
 		if !ok || u.generation != c.Generation || u.stopping {
-			u = UnreadyCopy{generation: c.Generation, stopping: c.State == topology.CopyStopping, Since: now}
+			u = UnreadyCopy{generation: c.Generation, stopping: c.State == topology.CopyStopping || c.StoppedBy != "", Since: now}
 		}
 		out[c.ID] = u
 	}

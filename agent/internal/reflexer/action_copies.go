@@ -94,15 +94,26 @@ func (c *localCopyActions) restart(ctx context.Context, id workload.CopyID, o Ap
 	return c.copies.Restart(ctx, id, fmt.Sprintf("restarted by reflex %s (act %d)", o.Rule, o.ID), o.Revives, precheck)
 }
 
-func (c *localCopyActions) stop(ctx context.Context, id workload.CopyID, _ ApprovedAction, precheck func() error) error {
+func (c *localCopyActions) stop(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error {
 	if err := precheck(); err != nil {
 		return err
 	}
-	if err := c.copies.StopLocal(id); err != nil {
+	if err := c.copies.StopByRule(id, baseRuleName(o.Rule)); err != nil {
 		return err
 	}
 	c.awaitReportedReadiness(ctx, id, false) // the stop counts as done even if the wait times out
 	return nil
+}
+
+// appsStoppedOnExit returns the argument of Copies.SetExitRules.
+func appsStoppedOnExit(rules []*reflexes.Rule) func(app string) bool {
+	rules = slices.DeleteFunc(slices.Clone(rules), func(r *reflexes.Rule) bool { return !r.StopsExitedCopies() })
+	if len(rules) == 0 {
+		return nil
+	}
+	return func(app string) bool {
+		return slices.ContainsFunc(rules, func(r *reflexes.Rule) bool { return r.IsAboutCopiesOf(app) })
+	}
 }
 
 func (c *localCopyActions) signal(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error {
@@ -164,7 +175,7 @@ func localCopiesOf(c Copies, t reflexes.Target) (out []workload.CopyID) {
 func localReadiness(c Copies) map[workload.CopyID]bool {
 	ready := map[workload.CopyID]bool{}
 	for _, r := range c.Reports() {
-		ready[r.ID] = r.Ready
+		ready[r.ID] = r.Ready && !r.Exited
 	}
 	return ready
 }

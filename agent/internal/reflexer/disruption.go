@@ -135,7 +135,7 @@ func (b *disruptionBudget) checkCopyStop(id workload.CopyID, announce bool) (ove
 		case r.ID.App != id.App:
 		case r.ID != id && (!r.Ready || b.isCopyReserved(r.ID)):
 			down++
-		case r.ID == id && !r.Ready:
+		case r.ID == id && (!r.Ready || r.Exited):
 			return false, false
 		}
 	}
@@ -226,7 +226,8 @@ func (b *disruptionBudget) unreadyCopyGossipNames() (names []string) {
 	count := map[string]int{}
 	for _, a := range b.assignments.Current().Assignments {
 		p := a.Placement
-		if count[p.App] < gossip.MaxPendingHosts && !p.Stopped && spansHosts(a.Spec) && !ready[workload.CopyID{App: p.App, N: p.N}] {
+		excused := p.Stopped && a.StoppedBy == "" // a stop by a reflex counts, or a rule could stop all copies one by one
+		if count[p.App] < gossip.MaxPendingHosts && !excused && spansHosts(a.Spec) && !ready[workload.CopyID{App: p.App, N: p.N}] {
 			count[p.App]++
 			names = append(names, unreadyCopyGossipName(p.App, count[p.App]))
 		}

@@ -96,7 +96,8 @@ type Copies interface {
 	// they return its error and do nothing.
 	Restart(ctx context.Context, id workload.CopyID, why string, revives bool, may func() error) error
 	Signal(ctx context.Context, id workload.CopyID, sig syscall.Signal, may func() error) error
-	StopLocal(workload.CopyID) error
+	StopByRule(id workload.CopyID, rule string) error
+	SetExitRules(mayStop func(app string) bool)
 	CanThrottle(workload.Throttle) error
 	Throttle(context.Context, workload.CopyID, workload.Throttle) error
 }
@@ -299,6 +300,7 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments state.HostAssignments)
 		return
 	}
 	r.rules.replace(rules, shown)
+	r.cfg.Copies.SetExitRules(appsStoppedOnExit(rules))
 	r.throttles.triggerReconcile() // undo the effects of removed rules: lift their throttles and release their IPs
 	wakeup.Send(r.stages.wake)
 	r.claims.triggerReconcile()

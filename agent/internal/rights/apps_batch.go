@@ -47,7 +47,7 @@ func alsoConcerns(st *state.State, op api.Operation, key string) bool {
 	case api.BatchStop:
 		return !app.Stopped
 	case api.BatchStart:
-		return app.Stopped || len(app.StoppedCopies) > 0
+		return app.Stopped || len(app.StoppedCopies)+len(app.RuleStops) > 0
 	case api.BatchRestart:
 		return !app.IsJob()
 	case api.BatchDismiss:
