@@ -30,6 +30,7 @@ func (r *reflexParts) build(m *meshMember) (err error) {
 		Source:   m.cfg.hostBlocks.source,
 		Repairs:  m.cfg.LocalRepairs,
 
+		IsSilent:   m.leader.Reports().IsSilent,
 		ReportNow:  m.reportNow,
 		Cordon:     m.host.cordon.SetCordoningRules,
 		SetTag:     m.tags.Set,

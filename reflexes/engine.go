@@ -128,6 +128,7 @@ type Firing struct {
 	Dry    bool      // the action is only reported, not performed
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
 	LocalRepair bool
+	Once        bool // the rule has once = true
 	// Held is set while this host waits for other hosts to try the rule's action first. Meanwhile the caller should not use
 	// up any of the app's disruption budget, because those hosts may need it.
 	Held bool

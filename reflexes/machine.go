@@ -157,7 +157,9 @@ func (m *stateMachine) endIncident(now Uptime, inst *ruleInstance) {
 	if inst.wantsToAct() && inst.shared.turn.held {
 		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonTurnMissed, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now})
 	}
-	m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
+	if !inst.isLeftToLeader() {
+		m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
+	}
 	inst.enterState(now, StateInactive)
 	inst.heldFor, inst.clearHeldFor, inst.pendingEdges = 0, 0, 0
 	inst.clearTruth = expr.Unknown

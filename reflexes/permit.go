@@ -35,6 +35,8 @@ type SafeguardInputs struct {
 	Absent    bool // the action is on an app or a copy that this host does not have
 	Repair    bool // the action is a local repair, which needs no approval of the leader
 	FewHosts  bool // fewer than MinHostsForTurns hosts have something that the rule can act on
+	// NotHere is the reason why this host leaves the action of a rule with once = true to the leader, or omits it.
+	NotHere Reason
 
 	Others      []PeerActionProgress // how far other hosts have got with the same rule, as they have announced it
 	JustStarted bool                 // this agent has just started, and may not have heard yet what other hosts plan to do
@@ -60,6 +62,7 @@ type PermittedAction struct {
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
 	LocalRepair bool
 	Reaction    bool // see Rung.IsReaction
+	Once        bool // the mesh must store the action before it begins; see once.go
 	// Sequence has the actions of a nested list, to be performed in order instead of Do. It is nil for other steps.
 	Sequence []StepAction
 }
@@ -97,7 +100,7 @@ func (e *Engine) proposeAction(now Uptime, inst *ruleInstance) {
 	e.firings = append(e.firings, Firing{
 		Rule: inst.rule.Name, Target: inst.target, On: ts.target, Rung: step, Class: step.op.class,
 		Facts: inst.input.readings, Sensed: inst.input.newestReadingAt, Stage: inst.shared.rollout.ID, Dry: inst.isDryRun(), id: inst.proposalID, inst: inst,
-		Held: inst.shared.turn.held && !inst.shared.turn.granted, Awaited: inst.shared.turn.awaited, LocalRepair: inst.rule.LocalRepair,
+		Held: inst.shared.turn.held && !inst.shared.turn.granted, Awaited: inst.shared.turn.awaited, LocalRepair: inst.rule.LocalRepair, Once: inst.rule.Once,
 	})
 }
 
@@ -109,6 +112,12 @@ func (e *Engine) Permit(now Uptime, proposal Firing, inputs SafeguardInputs) (Pe
 	inst := proposal.inst
 	if inst == nil || inst.dropped || inst.proposalID != proposal.id || !inst.wantsToAct() {
 		e.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonGone, Rule: proposal.Rule, Target: proposal.Target, At: now, Action: proposal.Rung.String()})
+		return PermittedAction{}, false
+	}
+
+	if inputs.NotHere != ReasonNone {
+		e.machine.leaveToLeader(now, inst, inputs.NotHere)
+		e.evaluate(now)
 		return PermittedAction{}, false
 	}
 
@@ -250,7 +259,7 @@ func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, st
 		ID: e.lastActionID, Rule: inst.rule.Name, Target: inst.target, On: ts.target, Tell: step.Tell, Do: step.Do,
 		Class: step.op.class, Durable: step.op.durable, Stage: inst.shared.rollout.ID, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,
 		Chain: rec.CauseChainWithRule(), Absent: inst.targetAbsent, LocalRepair: inst.rule.LocalRepair, Reaction: step.isReaction,
-		Sequence: inst.sequenceOf(step),
+		Sequence: inst.sequenceOf(step), Once: inst.rule.Once,
 	}
 }
 

@@ -46,6 +46,9 @@ const (
 	ReasonUnsettled          // the rule's sense has had an event within the time of "for"
 	ReasonPaced              // the rule's reactions run one at a time, and at most one a second
 	ReasonLoop               // the rule's command keeps setting the rule off
+	ReasonNotLeader          // the rule has once = true, and this host does not lead
+	ReasonHandled            // the rule has once = true, and has acted on this incident
+	ReasonReporting          // gossip calls the peer failed, but the leader has lately had its report
 )
 
 var reasonTexts = [...]string{
@@ -88,6 +91,9 @@ var reasonTexts = [...]string{
 	ReasonUnsettled:   "the sense has not settled",
 	ReasonPaced:       "the rule waits after its last run",
 	ReasonLoop:        "its command keeps setting it off; a person has to look",
+	ReasonNotLeader:   "only the leader acts",
+	ReasonHandled:     "the rule has acted on this incident",
+	ReasonReporting:   "the host may still be reporting to the leader",
 }
 
 // String returns the text that users see for the reason.

@@ -126,7 +126,7 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 	}
 	inst.enterState(now, StateCooling)
 	// Claiming an address or sending a notification is not meant to fix the problem, so it never counts as ineffective.
-	if inst.actionPersists = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionPersists {
+	if inst.actionPersists = ok && (inst.currentStep().op.leased || inst.rule.Once || inst.onlyNotifies()); inst.actionPersists {
 		inst.tries = 0
 	}
 	if action.pace != nil {

@@ -27,6 +27,7 @@ type Rule struct {
 	Observe bool
 	// LocalRepair is set if the declaration has an administrator's consent to its commands, senses and units.
 	LocalRepair bool
+	Once        bool // one host acts for the whole mesh; see once.go
 
 	when, clear   *expr.Condition
 	pattern       string        // matches target names; a copy matches by its own name or its app's
@@ -102,7 +103,7 @@ func NewCompiler() (*Compiler, error) {
 func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b := ruleBuilder{rule: &Rule{
 		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, LocalRepair: r.LocalRepair, Rungs: groupIntoEscalationSteps(r.Act), source: r,
-		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(),
+		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(), Once: r.Once,
 	}}
 	b.rule.when = b.compileCondition(c.vars, "when", r.When)
 	if r.Clear != "" {
@@ -117,6 +118,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b.resolveSteps()
 	b.rule.markReactions()
 	b.checkCordon(r)
+	b.checkOnce()
 	b.setLimits(r)
 	b.listNeededVariables()
 

@@ -101,13 +101,12 @@ func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
 	if step.op.leased && len(r.edgeCounters) > 0 {
 		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", step.Do.Op, r.edgeCounters[0])
 	}
-	if r.Scope == ScopePeer && step.op.class == ClassB && !step.op.leased {
-		what := step.Do.Op
+	if r.Scope == ScopePeer && step.op.class == ClassB && !step.op.leased && !r.Once {
+		what, remedy := step.Do.Op, "only claim() is allowed, because the mesh must grant its lease"
 		if what == "run" {
-			what = "run as user " + step.Do.Args["user"]
+			what, remedy = "run as user "+step.Do.Args["user"], "write once = true, so that the leader runs it one time for the mesh"
 		}
-		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; "+
-			"only claim() is allowed, because the mesh must grant its lease", what)
+		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; %s", what, remedy)
 	}
 	if step.Do.Op == "drain_self" && r.App != "" {
 		b.fail(path, "drain_self empties the whole host, not only of app %s; declare the reflex outside of the app, or evict()", r.App)

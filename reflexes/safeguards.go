@@ -78,7 +78,9 @@ func (sg *safeguards) checkMeshSafeguards(now Uptime, inst *ruleInstance, inputs
 		return ReasonNone // restarting an exited copy disturbs nothing
 	case step.stopsExitedCopy && !inputs.Scarce && !inputs.Listening:
 		return ReasonNone
-	case step.op.leased:
+	case step.once && step.op.class == ClassA:
+		return ReasonNone
+	case step.op.leased, step.once:
 		return sg.checkMeshWidePreconditions(now, inst, inputs)
 	}
 

@@ -21,6 +21,8 @@ type Rung struct {
 	// stopsExitedCopy is set if the step stops a copy because of its exit. That takes nothing down, and no improvement is
 	// expected of it.
 	stopsExitedCopy bool
+	// once is set if the step's rule has once = true.
+	once bool
 	// app is the app or copy to act on, if that is not the rule's own target.
 	app string
 	// unit is the systemd unit that the action names, as in restart("unit:nginx.service").

@@ -78,7 +78,7 @@ type crossHostActionQueue struct {
 }
 
 func (r *Rung) isStaggeredAcrossHosts() bool {
-	return r.isDisruptive() && !r.restartsExitedCopy && !r.stopsExitedCopy
+	return r.isDisruptive() && !r.restartsExitedCopy && !r.stopsExitedCopy && !r.once
 }
 
 // applyPeerProgress takes in the other hosts' progress with this rule's action. It works out whether enough hosts are

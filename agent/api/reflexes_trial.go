@@ -37,7 +37,7 @@ type RuleTrial struct {
 type TargetTrial struct {
 	Target  string       `json:"target"`
 	Verdict TrialVerdict `json:"verdict"`
-	Why     string       `json:"why,omitempty"` // for VerdictNoTarget: what the host lacks
+	Why     string       `json:"why,omitempty"` // for VerdictNoTarget: what the host lacks; for VerdictNotHere: the reason
 	Action  string       `json:"action"`        // the rule's first step
 	Facts   []ReflexFact `json:"facts"`
 }
@@ -45,7 +45,7 @@ type TargetTrial struct {
 // TrialVerdict is what a rule would do.
 type TrialVerdict string
 
-// The verdicts. With the last four, the condition holds.
+// The verdicts. With the last five, the condition holds.
 const (
 	VerdictNoTarget    TrialVerdict = "no-target"    // the host lacks the unit
 	VerdictAwaitsEvent TrialVerdict = "awaits-event" // the rule fires on single events
@@ -54,5 +54,6 @@ const (
 	VerdictObserves    TrialVerdict = "observes"     // the rule is in observe mode
 	VerdictUnable      TrialVerdict = "unable"       // the rule would only notify; see RuleTrial.Unable
 	VerdictFrozen      TrialVerdict = "frozen"       // a freeze holds the action back
+	VerdictNotHere     TrialVerdict = "not-here"     // the rule has once = true, and the leader acts or has acted
 	VerdictActs        TrialVerdict = "acts"         // the rule would act, once the condition has held for its "for"
 )

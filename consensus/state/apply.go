@@ -221,6 +221,8 @@ func (d *commandDispatcher) dispatch(c Command) *topology.Rejected {
 		return d.apps.delete(*c.DeleteApp)
 	case c.DeleteReflex != nil:
 		return d.reflexes.delete(*c.DeleteReflex)
+	case c.PeerHandled != nil:
+		return d.reflexes.markPeerHandled(*c.PeerHandled)
 	case c.DeleteSense != nil:
 		return d.senses.delete(*c.DeleteSense)
 	case c.SetRunning != nil:

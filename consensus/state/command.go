@@ -77,6 +77,7 @@ type Command struct {
 	SelfCordon       *SelfCordonSetting     `json:"set_self_cordon,omitempty"`
 	Dismiss          *DismissAppWarnings    `json:"dismiss,omitempty"`
 	RuleStop         *RecordRuleStop        `json:"record_rule_stop,omitempty"`
+	PeerHandled      *MarkPeerHandled       `json:"mark_peer_handled,omitempty"`
 	Batch            *Batch                 `json:"batch,omitempty"`
 	StageRestore     *Restore               `json:"stage_restore,omitempty"` // stores a part of a large restore; see State.RestoreCommands
 

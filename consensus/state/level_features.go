@@ -57,7 +57,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: `"private" in clients of a route`, form: formOf(func(r intent.Route) bool { return r.Clients.HasPrivate() })},
 	{Level: WriterLevel, Name: "private_ranges", Fields: []string{"state.NetworkSettings.Private"}},
 	{Level: WriterLevel, Name: "for_checks of a reflex", Fields: []string{"intent.Reflex.ForChecks", "intent.Reflex.Every"}},
-	{Level: WriterLevel, Name: "once of a reflex", Fields: []string{"intent.Reflex.Once"}},
+	{Level: WriterLevel, Name: "once of a reflex", Fields: []string{"intent.Reflex.Once", "state.Command.PeerHandled", "state.Reflex.HandledPeers"}},
 	{Level: WriterLevel, Name: "match of a sense", Fields: []string{"intent.Sense.Match"}},
 	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},

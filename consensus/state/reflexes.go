@@ -17,6 +17,8 @@ type Reflex struct {
 	Set      string        `json:"set,omitempty"`
 	Created  uint64        `json:"created"`
 	Modified uint64        `json:"modified"` // index of the last change of Spec or Set
+	// HandledPeers lists the hosts on whose present incident a rule with once = true has acted, sorted.
+	HandledPeers []string `json:"handled_peers,omitempty"`
 }
 
 // DeleteReflex is the command that removes a top-level reflex rule, that is, one that does not belong to an app.
@@ -85,6 +87,9 @@ func (ed *reflexEditor) put(spec intent.Reflex, set string) {
 	next := Reflex{Spec: spec, Set: set, Created: ed.tx.index, Modified: ed.tx.index}
 	if old, ok := ed.state.reflexes.Get([]byte(spec.Name)); ok {
 		next.Created = old.Created
+		if spec.Once && spec.Scope == old.Spec.Scope {
+			next.HandledPeers = old.HandledPeers
+		}
 		if set == "" {
 			next.Set = old.Set
 		}

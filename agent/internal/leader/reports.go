@@ -174,6 +174,15 @@ func (hr *HostReports) store(r peerapi.Report, now time.Time) (every time.Durati
 	return every
 }
 
+// IsSilent reports whether this leader has waited in vain for several reports of a host.
+func (hr *HostReports) IsSilent(host string) bool {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	last := hr.byHost[host]
+	silent := min(time.Since(hr.waitingSince), time.Since(last.receivedAt))
+	return mesh.NormalizeReportAge(silent, max(last.interval, hr.heartbeat)) >= 2*state.MissedReport
+}
+
 // duplicateHostAddr returns the address of another machine that currently reports with the identity of r,
 // empty if there is none.
 func (hr *HostReports) duplicateHostAddr(r peerapi.Report, now time.Time) string {

@@ -99,6 +99,9 @@ func (r *hookRunner) environment(o ApprovedAction) []string {
 	} else if app := appOf(o.On); app != "" {
 		env = append(env, "GANGLION_APP="+app)
 	}
+	if o.Target.Scope == reflexes.ScopePeer {
+		env = append(env, "GANGLION_PEER="+o.Target.Name)
+	}
 	if id, err := workload.ParseCopyID(o.Target.Name); err == nil {
 		env = append(env, "GANGLION_COPY="+strconv.Itoa(id.N))
 	}

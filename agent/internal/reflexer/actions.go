@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,8 +65,9 @@ type actionRunner struct {
 	budget   *disruptionBudget
 	claims   *addressClaims
 
-	router *mesh.Router
-	table  map[actionKey]action
+	incidents *peerIncidents
+	router    *mesh.Router
+	table     map[actionKey]action
 }
 
 // find returns the action for an operation. With onUnit it prefers the variant for systemd units, if there is one.
@@ -99,6 +101,11 @@ func (ar *actionRunner) collectSafetyChecks(f reflexes.Firing) reflexes.Safeguar
 	}
 	frozen, hard := ar.freeze.FreezeState().IsAppFrozen(app)
 	a := reflexes.SafeguardInputs{Frozen: frozen, Hard: hard}
+	if f.Once {
+		if a.NotHere = ar.incidents.whyNotHere(f.Rule, f.Target.Name, slices.ContainsFunc(f.Facts, saysPeerFailed)); a.NotHere != reflexes.ReasonNone {
+			return a
+		}
+	}
 	if f.Class == reflexes.ClassTell || f.Rung.RestartsExitedCopy() {
 		return a // the checks below do not apply to notifications, or to restarting an exited copy
 	}
@@ -149,10 +156,14 @@ func (ar *actionRunner) perform(ctx context.Context, o ApprovedAction) (output s
 		}
 	}
 
+	performStep := ar.performOne
 	if o.Sequence != nil {
-		output, err = ar.performSequence(ctx, o)
+		performStep = ar.performSequence
+	}
+	if o.Once {
+		output, err = ar.incidents.performOnce(ctx, o, performStep)
 	} else {
-		output, err = ar.performOne(ctx, o)
+		output, err = performStep(ctx, o)
 	}
 
 	if errors.As(err, new(*permitDeniedError)) {

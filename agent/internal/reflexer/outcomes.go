@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -26,6 +27,7 @@ type outcomeRecorder struct {
 	throttles   *throttles
 	claims      *addressClaims
 	userSenses  *userDefinedSenses
+	incidents   *peerIncidents
 	log         *slog.Logger
 
 	webhooks *webhookSender
@@ -62,6 +64,9 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 	case reflexes.Cleared:
 		r.throttles.triggerReconcile()
 		r.claims.triggerReconcile()
+		if outcome.Target.Scope == reflexes.ScopePeer {
+			wakeup.Send(r.incidents.wake)
+		}
 		data = events.ReflexCleared{Rule: rule, App: app, Target: target, HeldMS: outcome.Held.Milliseconds()}
 	case reflexes.Suppressed, reflexes.Undecided, reflexes.Exhausted, reflexes.Off:
 		data = events.ReflexSuppressed{

@@ -72,6 +72,9 @@ type Config struct {
 	// SetTag sets a gossip tag of this host. It must not block.
 	SetTag func(key, value string)
 
+	// IsSilent reports whether this host, as the leader, has lately had no report of another. It must not block.
+	IsSilent func(host string) bool
+
 	// HookHelper is the command line of hook.RunHelper. Without it, commands run in the agent's sandbox, also under systemd.
 	HookHelper []string
 
@@ -129,6 +132,7 @@ type Runtime struct {
 	outcomes   *outcomeRecorder
 	turns      *crossHostCoordinator
 	troubles   *troubleList
+	incidents  *peerIncidents
 }
 
 // New returns a Runtime with the state of the agent's previous run. It starts no goroutine.
@@ -156,6 +160,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 		return nil, err
 	}
 	r.rules.loop = r.loop
+	r.incidents = &peerIncidents{mesh: cfg.Mesh, leader: cfg.Leader, isSilent: cfg.IsSilent, loop: r.loop, log: cfg.Logger, wake: make(chan struct{}, 1)}
 
 	if err := r.initSenses(&cfg); err != nil {
 		return nil, err
@@ -166,7 +171,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 
 	r.outcomes = &outcomeRecorder{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, emit: cfg.Emit, history: r.history, stages: r.stages,
-		throttles: r.throttles, claims: r.claims, userSenses: r.userSenses, log: cfg.Logger,
+		throttles: r.throttles, claims: r.claims, userSenses: r.userSenses, incidents: r.incidents, log: cfg.Logger,
 	}
 	r.outcomes.webhooks = newWebhookSender(r.outcomes.recordUndeliveredWebhook)
 	if cfg.Assignments.Current().MeshID != "" {
@@ -252,7 +257,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 
 	r.actions = &actionRunner{
 		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(),
-		requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate,
+		requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate, incidents: r.incidents,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil
@@ -279,6 +284,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	all.Go(func() { r.actions.gate.run(ctx) })
 	all.Go(func() { r.actions.budget.run(ctx) })
 	all.Go(func() { r.stages.run(ctx) })
+	all.Go(func() { r.incidents.run(ctx) })
 	hook.RemoveStaleCgroups(hookProcessTag(r.cfg.DataDir)) // end hooks left over from an agent that was killed
 
 	for {
@@ -301,6 +307,7 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments state.HostAssignments)
 	}
 	r.rules.replace(rules, shown)
 	r.cfg.Copies.SetExitRules(appsStoppedOnExit(rules))
+	r.incidents.setRules(rules)
 	r.throttles.triggerReconcile() // undo the effects of removed rules: lift their throttles and release their IPs
 	wakeup.Send(r.stages.wake)
 	r.claims.triggerReconcile()

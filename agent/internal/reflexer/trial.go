@@ -73,6 +73,11 @@ func (r *Runtime) tryRule(ctx context.Context, rule *reflexes.Rule, readings []r
 		if verdict == api.VerdictNoTarget {
 			target.Why = state.Why
 		}
+		if verdict == api.VerdictActs && rule.Once {
+			if why := r.incidents.whyNotHere(rule.Name, state.Target.Name, false); why != reflexes.ReasonNone {
+				target.Verdict, target.Why = api.VerdictNotHere, why.String()
+			}
+		}
 		trial.Targets = append(trial.Targets, target)
 	}
 	return trial, answered

@@ -123,6 +123,8 @@ func verdictText(rule api.TrialRule, t api.TargetTrial) string {
 		return "would report " + t.Action + ", because it only observes"
 	case api.VerdictUnable:
 		return "the condition holds, but the rule cannot act"
+	case api.VerdictNotHere:
+		return "would not act: " + t.Why
 	case api.VerdictFrozen:
 		return "would " + t.Action + " once the freeze ends"
 	}
