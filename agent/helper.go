@@ -29,7 +29,7 @@ var runsHelpers atomic.Bool
 //	PROGRAM keeper          ends a singleton's copy when its lease ends
 //	PROGRAM enter FILE      starts the copy of an image in a systemd unit
 //	PROGRAM pause-guard     pauses a copy for a mirror, and resumes it in time
-//	PROGRAM hook-runner     runs the command of a reflex or a sense in a systemd unit
+//	PROGRAM hook-runner     runs the commands of reflexes and senses in a systemd unit
 //	PROGRAM forwarder DIR   provides service addresses where the kernel does not
 //	PROGRAM ingress DIR     serves the routes
 //	PROGRAM collector DIR   collects the output of copies
@@ -46,6 +46,7 @@ func RunHelper() {
 	case len(args) == 2 && args[1] == pauses.Command:
 		err = pauses.RunPauseHelper()
 	case len(args) == 2 && args[1] == hook.HelperCommand:
+		resident.UnmapProgram()
 		err = hook.RunHelper(os.Stdin)
 	case len(args) == 3 && args[1] == container.Command:
 		os.Exit(container.RunLauncher(args[2], os.Stderr))

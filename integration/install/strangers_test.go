@@ -100,6 +100,10 @@ func packageForStrangers(t *testing.T) string {
 	if !*onLastRelease {
 		return build(t, oldVersion, "deb")
 	}
+	return debOfLastRelease(t)
+}
+
+func debOfLastRelease(t *testing.T) string {
 	const script = `git archive $0 | tar -xC $1; make -C $1 packages VERSION=v0.6.0 DIST=$2 ARCHS=$3 FORMATS=deb`
 	dist := tiertest.Cached(t, "packages-"+string(rig.LastRelease), func(dist string) error {
 		return tiertest.Run(repo, "sh", "-ec", script, string(rig.LastRelease), t.TempDir(), dist, runtime.GOARCH)

@@ -83,6 +83,7 @@ func TestRuleCommandsRunOutsideTheAgentsSandbox(t *testing.T) {
 			checkHiddenPathIsWatched(a)
 			checkCommandIsConfined(t, a)
 			checkSensesLeaveNoTrace(t, a)
+			checkRunnerIsReplaced(t, a)
 			checkCommandsEnd(t, a)
 		})
 	}
@@ -148,16 +149,18 @@ func checkCommandIsConfined(t *testing.T, a agent) {
 	a.must("systemctl", "set-environment", "OF_PID1=1")
 	a.apply(commandSense("text", "", "/usr/bin/printf", "%s", text) +
 		commandSense("env", "", "/bin/sh", "-c", `tr '\0' '\n' </proc/$$/environ | cut -d= -f1 | sort | xargs`) +
-		commandSense("rights", "", "/bin/sh", "-c", `echo $(id -u) $(id -G) $(pwd) $(grep -E '^(CapEff|CapBnd|NoNewPrivs)' /proc/self/status | cut -f2)`) +
+		commandSense("rights", "", "/bin/sh", "-c", `echo $(id -u) $(id -G) $(pwd) $(grep -E '^(CapEff|CapPrm|NoNewPrivs)' /proc/self/status | cut -f2)`) +
+		commandSense("account", "", "/bin/sh", "-c", `systemctl is-active --quiet ganglion.service && stat -c '%n %U %a' $HOME`) +
 		commandSense("misspelt", "", "/usr/bin/crul"))
+	a.awaitVariable("sense:account", "sense.text", `"/var/lib/ganglion-run ganglion-run 700"`) // no package has created it
 	a.awaitVariable("sense:text", "sense.text", strconv.Quote(text))
-	a.awaitVariable("sense:env", "sense.text", `"GANGLION_HOST GANGLION_SENSE PATH"`)
+	a.awaitVariable("sense:env", "sense.text", `"GANGLION_HOST GANGLION_SENSE HOME LOGNAME PATH USER"`)
 	a.awaitVariable("sense:rights", "sense.text", `"799999 799999 / 0000000000000000 0000000000000000 1"`)
 	a.awaitVariable("sense:misspelt", "sense.error", `"fork/exec /usr/bin/crul: no such file or directory"`)
 	if ok := a.variable("sense:misspelt", "sense.ok"); ok != "" {
 		t.Errorf("sense.ok of a command that did not start is %s", ok)
 	}
-	for _, name := range []string{"text", "env", "rights", "misspelt"} {
+	for _, name := range []string{"text", "env", "rights", "account", "misspelt"} {
 		a.must("ganglion", "delete", "--yes", "sense/"+name)
 	}
 }
@@ -193,6 +196,43 @@ reflex "any-unit" {
 	}
 }
 
+// commandUnits lists the units that run commands.
+func (a agent) commandUnits() []string {
+	return strings.Fields(a.must("systemctl", "show", "--property=Id", "--value", "ganglion.hook-*"))
+}
+
+func checkRunnerIsReplaced(t *testing.T, a agent) {
+	before := a.commandUnits()
+	if len(before) != 1 {
+		t.Fatalf("the units of commands are %v", before)
+	}
+	a.must("sh", "-c", "cp /usr/bin/ganglion /usr/bin/ganglion.new && mv /usr/bin/ganglion.new /usr/bin/ganglion")
+	a.await("a runner of the new program", func() error {
+		if now := a.commandUnits(); len(now) != 1 || now[0] == before[0] {
+			return fmt.Errorf("the units of commands are %v", now)
+		}
+		return nil
+	})
+}
+
+// TestEachCommandUnitTakesOneConnectionToPID1: PID 1 drops a connection whose first message has a descriptor, and a retry
+// would hide that.
+func TestEachCommandUnitTakesOneConnectionToPID1(t *testing.T) {
+	a := startSandboxedMesh(t, Debian13)
+	a.apply(commandSense("brief", "user = \"root\"", "/bin/sh", "-c", "echo >>/tmp/runs; kill -KILL $PPID"))
+	a.must("systemctl", "log-level", "debug")
+	a.must("sh", "-c", ": >/tmp/runs")
+	a.awaitSuccess("ten runs", "sh", "-c", "test $(wc -l </tmp/runs) -ge 10")
+
+	journal := a.must("sh", "-c", "journalctl --sync; journalctl -o cat _PID=1")
+	if !strings.Contains(journal, "member=StartTransientUnit") {
+		t.Fatal("the journal has no debug messages of PID 1")
+	}
+	if dropped := strings.Count(journal, "AUTHENTICATING → CLOSING"); dropped > 0 {
+		t.Errorf("PID 1 has dropped %d connections", dropped)
+	}
+}
+
 func checkCommandsEnd(t *testing.T, a agent) {
 	awaitEnd := func(pidFile string) {
 		t.Helper()
@@ -212,6 +252,8 @@ func checkCommandsEnd(t *testing.T, a agent) {
 	awaitEnd("/tmp/slow")
 
 	// The wait is shorter than the timeout of "long". Only the agent's main process is killed, as in a crash.
+	runner := a.commandUnits()[0]
 	a.must("kill", "-KILL", a.property("ganglion.service", "MainPID"))
 	awaitEnd("/tmp/long")
+	a.awaitSuccess("the end of the runner", "sh", "-c", "! systemctl is-active "+runner)
 }

@@ -27,6 +27,15 @@ keep_data() {
 	fi
 }
 
+remove_command_user() {
+	userdel --force ganglion-run 2>/dev/null || true
+	groupdel ganglion-run 2>/dev/null || true
+}
+
+# A release that does not declare the user refuses commands while an account has its number.
+if [ "$1" = upgrade ] && ! grep -qs ganglion-run /usr/lib/sysusers.d/ganglion.conf; then
+	remove_command_user
+fi
 if [ "$1" = purge ]; then
 	if [ -e /var/lib/ganglion/lock ] && ! flock --nonblock /var/lib/ganglion/lock true; then
 		echo "ganglion: purge /var/lib/ganglion: an agent still uses it; stop that agent and purge again" >&2
@@ -43,7 +52,8 @@ if [ "$1" = purge ]; then
 	done
 	rm -rf /etc/ganglion ||
 		echo "ganglion: not everything could be removed" >&2 # a mount point, say
-	rm -rf /etc/systemd/system/ganglion.service.d
+	rm -rf /etc/systemd/system/ganglion.service.d /var/lib/ganglion-run
+	remove_command_user
 	if getent group ganglion >/dev/null && command -v groupdel >/dev/null; then
 		groupdel ganglion || true
 	fi

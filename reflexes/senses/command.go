@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -28,12 +29,12 @@ type CommandConfig struct {
 
 // CommandResult describes one run of a sense's command.
 type CommandResult struct {
-	Started bool   // the program was executed
-	Exited  bool   // it exited by itself
-	Status  int    // its exit status, if it exited
-	Cause   string // why it did not start, or did not exit by itself
-	Stdout  []byte // the start of its output
-	Stderr  []byte // the end of its stderr
+	Exited   bool   // the program exited by itself
+	TimedOut bool   // it was killed because its timeout had passed
+	Status   int    // its exit status, if it exited
+	Cause    string // why it did not start, or did not exit by itself
+	Stdout   []byte // the start of its output
+	Stderr   []byte // the end of its stderr
 }
 
 func (c *CommandConfig) validate() error {
@@ -64,7 +65,8 @@ func isValidSenseName(s string) bool {
 }
 
 // Command runs a command periodically and reports the first line of its output, as text
-// and, if possible, as a number. A failed command yields no value. A command that could not be started yields only its error.
+// and, if possible, as a number. A failed command yields no value. A command that gave no answer yields only its error:
+// one that could not be executed, was lost, or was killed for another reason than its timeout.
 type Command struct {
 	cfg    CommandConfig
 	target reflexes.Target
@@ -100,9 +102,13 @@ func (c *Command) Run(ctx context.Context, emit Emit) error {
 }
 
 func (c *Command) readingsFromResult(r CommandResult) []reflexes.Reading {
+	if why := r.whyNotExecuted(); why != "" {
+		r = CommandResult{Cause: why}
+	}
+
 	var ok, status, text, value reflexes.Value // Unknown unless measured
 	succeeded := r.Exited && r.Status == 0
-	if r.Started {
+	if r.Exited || r.TimedOut {
 		ok = reflexes.Bool(succeeded)
 	}
 	if r.Exited {
@@ -125,13 +131,38 @@ func (c *Command) readingsFromResult(r CommandResult) []reflexes.Reading {
 	}
 }
 
-// errorValue returns the value of sense.error for a message: its last non-empty line, without control characters.
+// The exit statuses with which shells, env, timeout and the dynamic loader report a program that they could not execute.
+const (
+	statusNotExecutable = 126
+	statusNotFound      = 127
+)
+
+// shellComplaint matches the lines with which dash and bash report a program that is missing, or a file that they may not use.
+var shellComplaint = lazyregexp.New(`(?m)^\S+: (?:(?:line )?\d+: .+: (?:not found|Permission denied)|.+: command not found)$`)
+
+// whyNotExecuted returns why a failed command could not execute one of its programs, or "" if it could. The status does
+// not always show that: a pipeline has the status of its last program.
+func (r CommandResult) whyNotExecuted() string {
+	switch {
+	case !r.Exited || r.Status == 0:
+		return ""
+	case r.Status == statusNotExecutable || r.Status == statusNotFound:
+		return cmp.Or(lastLine(string(r.Stderr)), fmt.Sprintf("it ended with status %d, so a program could not be executed", r.Status))
+	}
+	return string(shellComplaint().Find(r.Stderr))
+}
+
+// errorValue returns the value of sense.error for a message.
 func errorValue(message string) reflexes.Value {
-	last := ""
-	for line := range strings.Lines(message) {
+	return reflexes.Text(clip.Prefix(lastLine(message), maxTextValue))
+}
+
+// lastLine returns the last non-empty line of a text, without control characters.
+func lastLine(text string) (last string) {
+	for line := range strings.Lines(text) {
 		last = cmp.Or(printableLine(line), last)
 	}
-	return reflexes.Text(clip.Prefix(last, maxTextValue))
+	return last
 }
 
 // maxTextValue is the size of a text value in bytes.

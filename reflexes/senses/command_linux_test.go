@@ -1,6 +1,7 @@
 package senses
 
 import (
+	"bytes"
 	"context"
 	"os/exec"
 	"strings"
@@ -23,11 +24,13 @@ func script(t testing.TB, text string) (c *Command, dir string) {
 func execute(program string, args ...string) func(context.Context) CommandResult {
 	return func(ctx context.Context) CommandResult {
 		cmd := exec.CommandContext(ctx, program, args...)
+		var stderr bytes.Buffer
+		cmd.Stderr = &stderr
 		out, err := cmd.Output()
 		if cmd.ProcessState == nil {
 			return CommandResult{Cause: err.Error()}
 		}
-		return CommandResult{Started: true, Exited: cmd.ProcessState.Exited(), Status: cmd.ProcessState.ExitCode(), Stdout: out}
+		return CommandResult{Exited: cmd.ProcessState.Exited(), Status: cmd.ProcessState.ExitCode(), Stdout: out, Stderr: stderr.Bytes()}
 	}
 }
 
@@ -61,7 +64,7 @@ func TestStoppingACommandSensorCancelsItsRunningCommand(t *testing.T) {
 		close(begun)
 		<-ctx.Done()
 		close(ended)
-		return CommandResult{Started: true, Cause: ctx.Err().Error()}
+		return CommandResult{Cause: ctx.Err().Error()}
 	}}))
 	e := listen(t, c)
 	<-begun
@@ -90,10 +93,12 @@ func TestCommandSenseReportsExitStatusAndLastStderrLine(t *testing.T) {
 		result CommandResult
 		want   string // ok, text, value, status, error
 	}{
-		{CommandResult{Started: true, Exited: true, Stdout: five}, `true "5" 5 0 ""`},
-		{CommandResult{Started: true, Exited: true, Stdout: five, Stderr: []byte("denied\n")}, `true "5" 5 0 "denied"`},
-		{CommandResult{Started: true, Exited: true, Status: 7, Stdout: five, Stderr: []byte("first\n\x1blast\x00one\r\n \n")}, `false ? ? 7 "last one"`},
-		{CommandResult{Started: true, Cause: "too slow", Stdout: five, Stderr: []byte("waiting")}, `false ? ? ? "too slow"`},
+		{CommandResult{Exited: true, Stdout: five}, `true "5" 5 0 ""`},
+		{CommandResult{Exited: true, Stdout: five, Stderr: []byte("denied\n")}, `true "5" 5 0 "denied"`},
+		{CommandResult{Exited: true, Status: 7, Stdout: five, Stderr: []byte("first\n\x1blast\x00one\r\n \n")}, `false ? ? 7 "last one"`},
+		{CommandResult{TimedOut: true, Cause: "too slow", Stdout: five, Stderr: []byte("waiting")}, `false ? ? ? "too slow"`},
+		{CommandResult{Cause: "killed", Stdout: five}, `? ? ? ? "killed"`},
+		{CommandResult{Exited: true, Status: 127}, `? ? ? ? "it ended with status 127, so a program could not be executed"`},
 		{CommandResult{Cause: "no such user"}, `? ? ? ? "no such user"`},
 	} {
 		var got []string
@@ -106,6 +111,38 @@ func TestCommandSenseReportsExitStatusAndLastStderrLine(t *testing.T) {
 	}
 	if got, want := errorValue("x"+strings.Repeat("ä", 500)).AsString(), "x"+strings.Repeat("ä", 127); got != want {
 		t.Errorf("a long line is cut to %q", got)
+	}
+}
+
+func TestProgramThatAShellCannotExecuteIsNoFailure(t *testing.T) {
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: says("")}))
+	dir := t.TempDir()
+	put(t, dir, "crul", "not executable")
+	for script, want := range map[string]reflexes.Value{
+		"crul":                              {},
+		"$1/crul":                           {},
+		"env crul":                          {},
+		"crul | grep -q PONG":               {},
+		"$1/crul | grep -q PONG":            {},
+		"crul || exit 1":                    {},
+		"test $(crul) -gt 3":                {},
+		"crul || true":                      reflexes.Bool(true),
+		"echo 'crul: not found' >&2; false": reflexes.Bool(false),
+		"cat $1/crul.pid":                   reflexes.Bool(false),
+		"read pid <$1/crul.pid":             reflexes.Bool(false),
+	} {
+		for _, shell := range []string{"sh", "bash"} {
+			if _, err := exec.LookPath(shell); err != nil {
+				continue
+			}
+			facts := c.readingsFromResult(execute("env", "LC_ALL=C", shell, "-c", script, shell, dir)(t.Context()))
+			ok, _ := last(facts, reflexes.SenseOK, "x")
+			status, _ := last(facts, reflexes.SenseStatus, "x")
+			why, _ := last(facts, reflexes.SenseError, "x")
+			if ok != want || status.Known() != want.Known() || !strings.Contains(why.AsString(), "crul") {
+				t.Errorf("%s -c %q: ok is %v, want %v; status %v, error %v", shell, script, ok, want, status, why)
+			}
+		}
 	}
 }
 
@@ -123,7 +160,7 @@ func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 		"+Inf\n":      {"+Inf", reflexes.Value{}},
 		"\x1b[31m5\n": {"[31m5", reflexes.Value{}},
 	} {
-		facts := c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(out)})
+		facts := c.readingsFromResult(CommandResult{Exited: true, Stdout: []byte(out)})
 		if text, _ := last(facts, reflexes.SenseText, "x"); text.Known() != (want.text != "") || text.Known() && text.AsString() != want.text {
 			t.Errorf("%q: text %v", out, text)
 		}
@@ -131,7 +168,7 @@ func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 			t.Errorf("%q: value %v", out, v)
 		}
 	}
-	if text, _ := last(c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(long)}),
+	if text, _ := last(c.readingsFromResult(CommandResult{Exited: true, Stdout: []byte(long)}),
 		reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
 		t.Errorf("%d bytes: %v", len(text.AsString()), text)
 	}
@@ -140,7 +177,7 @@ func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 // says returns a command that only prints text.
 func says(text string) func(context.Context) CommandResult {
 	return func(context.Context) CommandResult {
-		return CommandResult{Started: true, Exited: true, Stdout: []byte(text)}
+		return CommandResult{Exited: true, Stdout: []byte(text)}
 	}
 }
 

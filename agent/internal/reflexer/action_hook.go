@@ -73,7 +73,7 @@ func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, 
 		return "", err
 	}
 
-	result := r.host.runCommand(ctx, "reflex "+o.Rule, hook.Command{
+	result := r.host.runActionCommand(ctx, o.Rule, hook.Command{
 		Argv: h.Argv, Env: r.environment(o), User: h.User, Timeout: h.Timeout.Std(), Output: hookOutputLimit, Errors: true,
 	})
 	output = stripControlChars(result.Output)

@@ -17,8 +17,9 @@ const rootOfPID1 = "/proc/1/root"
 // Without systemd or root, they share the agent's view.
 type hostAccess struct {
 	hookTag string
-	helper  []string // command line of hook.RunHelper; nil if commands are children of the agent
-	root    string   // where the agent finds the host's "/"; empty for its own root
+	helper  []string     // command line of hook.RunHelper; nil if commands are children of the agent
+	senses  *hook.Runner // runs the commands of all senses; nil if helper is
+	root    string       // where the agent finds the host's "/"; empty for its own root
 }
 
 func newHostAccess(cfg *Config) hostAccess {
@@ -26,20 +27,40 @@ func newHostAccess(cfg *Config) hostAccess {
 	if systemd.Available() != nil {
 		return h
 	}
-	h.helper = cfg.HookHelper
+	if h.helper = cfg.HookHelper; h.helper != nil {
+		h.senses = systemd.NewHookRunner(h.helper, "ganglion commands of senses", true)
+	}
 	if _, err := os.Stat(rootOfPID1); err == nil {
 		h.root = rootOfPID1
 	}
 	return h
 }
 
-// runCommand runs the command of a rule or a sense. owner names that rule or sense in the description of the systemd unit.
-func (h hostAccess) runCommand(ctx context.Context, owner string, c hook.Command) hook.Result {
+// runSenseCommand runs the command of a sense. All senses share one unit, because a unit costs more than most commands.
+func (h hostAccess) runSenseCommand(ctx context.Context, c hook.Command) hook.Result {
 	c.Name = h.hookTag
 	if h.helper == nil {
 		return hook.Execute(ctx, c)
 	}
-	return systemd.RunHook(ctx, h.helper, "ganglion command of "+owner, c)
+	return h.senses.Run(ctx, c)
+}
+
+// runActionCommand runs the command of a rule. It gets a unit of its own, so that no fault of a sense interrupts a repair.
+func (h hostAccess) runActionCommand(ctx context.Context, rule string, c hook.Command) hook.Result {
+	c.Name = h.hookTag
+	if h.helper == nil {
+		return hook.Execute(ctx, c)
+	}
+	runner := systemd.NewHookRunner(h.helper, "ganglion command of reflex "+rule, false)
+	defer runner.Close()
+	return runner.Run(ctx, c)
+}
+
+// closeSenseRunner ends the unit of the senses.
+func (h hostAccess) closeSenseRunner() {
+	if h.senses != nil {
+		h.senses.Close()
+	}
 }
 
 // hookProcessTag returns the name that marks this agent's hook processes. It is derived from the data directory, so no

@@ -251,7 +251,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	}
 	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, consents: cfg.consents()}
 	hooks := &hookRunner{
-		self: cfg.Mesh.Self, freeze: cfg.Freeze, consents: cfg.consents(), host: newHostAccess(cfg), requests: requests,
+		self: cfg.Mesh.Self, freeze: cfg.Freeze, consents: cfg.consents(), host: r.userSenses.host, requests: requests,
 		slots: make(chan struct{}, maxConcurrentHooks), reactionSlots: make(chan struct{}, maxConcurrentHooks),
 	}
 
@@ -275,6 +275,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	}
 	cache := &ruleCache{judge: judge, checkRunnable: r.actions.checkRule}
 
+	defer r.userSenses.host.closeSenseRunner()
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { r.rules.set.Run(ctx) })

@@ -53,7 +53,7 @@ func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]refl
 	timeout := spec.Timeout.Std() + firstReadingDelay
 	switch cause := readings[reflexes.SenseError].Value; {
 	case !status.Value.Known() && cause.Known():
-		return peerapi.SenseSample{Failed: "its command cannot be started: " + cause.AsString()}, true
+		return peerapi.SenseSample{Failed: "its command gave no answer: " + cause.AsString()}, true
 	case !status.Value.Known():
 		return peerapi.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-startedAt > timeout
 	case now-status.At > 2*spec.Every.Std()+timeout:

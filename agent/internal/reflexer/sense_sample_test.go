@@ -21,7 +21,7 @@ func TestCommandSenseRunsOnlyWhileRequested(t *testing.T) {
 		counting := func(name string, runs *atomic.Int32) senses.SingleTargetSense {
 			c, _ := senses.NewCommand(senses.CommandConfig{Target: name, Interval: time.Second, Now: now, Execute: func(context.Context) senses.CommandResult {
 				runs.Add(1)
-				return senses.CommandResult{Started: true, Exited: true}
+				return senses.CommandResult{Exited: true}
 			}})
 			return c
 		}
@@ -64,7 +64,7 @@ func TestCommandResultIsConvertedToASample(t *testing.T) {
 	}{
 		{
 			map[reflexes.VarID]reflexes.Reading{reflexes.SenseError: {Value: reflexes.Text("no such user")}},
-			time.Second, peerapi.SenseSample{Failed: "its command cannot be started: no such user"},
+			time.Second, peerapi.SenseSample{Failed: "its command gave no answer: no such user"},
 		},
 		{nil, 7 * time.Second, peerapi.SenseSample{Failed: "its command cannot be started; see the agent's log"}},
 		{ran, 0, peerapi.SenseSample{Failed: "its command printed nothing"}},

@@ -108,11 +108,11 @@ func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.Sing
 
 // runCommand runs the command of a sense once.
 func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) senses.CommandResult {
-	r := u.host.runCommand(ctx, "sense "+s.Name, hook.Command{
-		Argv: s.Argv(), User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true, Quiet: true,
+	r := u.host.runSenseCommand(ctx, hook.Command{
+		Argv: s.Argv(), User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true,
 		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
 	})
-	return senses.CommandResult{Started: r.Started, Exited: r.Exited, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
+	return senses.CommandResult{Exited: r.Exited, TimedOut: r.TimedOut, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
 }
 
 // newEventSense builds a sense that subscribes to events on NATS.

@@ -1,71 +1,111 @@
 package hook
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/user"
 	"strconv"
+	"strings"
 	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
-// privateUID is the uid of hook commands that name no user. It is the number just below the range firstPrivateUIDs of
-// the process driver. If an account has this uid, such commands are refused.
-const privateUID = 799999
+// nssTimeout bounds the lookup of a user that /etc/passwd lacks, which may ask a directory server.
+const nssTimeout = 5 * time.Second
 
-// account is the user that a command runs as; nil is this process's own user.
+// account is the user that a command runs as.
 type account struct {
-	uid, gid uint32
-	groups   []uint32 // supplementary groups; nil skips setgroups, as ConfineThread has dropped them all
+	name, home string              // empty for a uid without an account
+	credential *syscall.Credential // nil for the user of this process
 }
 
-func (a *account) isRoot() bool { return a != nil && a.uid == 0 }
-
-func (a *account) credential() *syscall.Credential {
-	if a == nil {
+// environment returns the variables that cron takes from an account.
+func (a account) environment() []string {
+	if a.name == "" {
 		return nil
 	}
-	return &syscall.Credential{Uid: a.uid, Gid: a.gid, Groups: a.groups, NoSetGroups: a.groups == nil}
+	return []string{"HOME=" + a.home, "USER=" + a.name, "LOGNAME=" + a.name}
 }
 
-func accountOf(name string) (*account, error) {
+// accountOf returns the account for Command.User.
+func accountOf(ctx context.Context, name string) (account, error) {
 	root := os.Geteuid() == 0
 	switch {
-	case name == "" && !root:
-		return nil, nil
+	case name == "" && root:
+		return defaultAccount()
 	case name == "":
-		id := strconv.Itoa(privateUID)
-		if u, err := user.LookupId(id); err == nil {
-			return nil, fmt.Errorf("find a user without rights: %s has the number %s; name a user", u.Username, id)
+		if u, err := user.Current(); err == nil {
+			return account{name: u.Username, home: u.HomeDir}, nil
 		}
-		return &account{uid: privateUID, gid: privateUID}, nil
+		return account{}, nil
 	case !root:
-		return nil, fmt.Errorf("run as user %q: this agent is not root and runs hooks as itself; leave user out", name)
+		return account{}, fmt.Errorf("run as user %q: this agent is not root and runs hooks as itself; leave user out", name)
 	}
 
-	u, err := user.Lookup(name)
-	if err != nil {
-		if u, err = user.LookupId(name); err != nil {
-			return nil, fmt.Errorf("run as user %q: no such user; create it on this host or leave user out", name)
-		}
-	}
-
-	a := &account{groups: []uint32{}}
-	ids, err := u.GroupIds()
-	for i, s := range append([]string{u.Uid, u.Gid}, ids...) {
-		n, bad := strconv.ParseUint(s, 10, 32)
-		switch {
-		case bad != nil:
-			err = bad
-		case i == 0:
-			a.uid = uint32(n)
-		case i == 1:
-			a.gid = uint32(n)
-		default:
-			a.groups = append(a.groups, uint32(n))
-		}
+	var a account
+	u, err := program.LookupUser(name)
+	if err == nil {
+		a, err = localAccount(u)
+	} else {
+		a, err = nssAccount(ctx, name)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("run as user %q: %w", name, err)
+		return account{}, fmt.Errorf("run as user %q: %w", name, err)
 	}
 	return a, nil
+}
+
+// localAccount returns the account of a user in /etc/passwd, with its groups in /etc/group.
+func localAccount(u *user.User) (account, error) {
+	groups, err := u.GroupIds()
+	if err != nil {
+		return account{}, err
+	}
+	return newAccount(u, groups)
+}
+
+// nssAccount asks the host's own programs for a user, as of LDAP or SSSD. A static program cannot load the modules of NSS.
+func nssAccount(ctx context.Context, name string) (account, error) {
+	ctx, cancel := context.WithTimeout(ctx, nssTimeout)
+	defer cancel()
+
+	entry, err := exec.CommandContext(ctx, "getent", "passwd", "--", name).Output()
+	switch {
+	case ctx.Err() != nil:
+		return account{}, fmt.Errorf("getent passwd: %w", ctx.Err())
+	case err != nil:
+		return account{}, errors.New("no such user; create it on this host or leave user out")
+	}
+	groups, err := exec.CommandContext(ctx, "id", "-G", "--", name).Output()
+	if err != nil {
+		return account{}, fmt.Errorf("id -G: %w", err)
+	}
+	return parseAccount(string(entry), string(groups))
+}
+
+// parseAccount reads a line of passwd(5), and a list of group ids.
+func parseAccount(entry, groups string) (account, error) {
+	line, _, _ := strings.Cut(entry, "\n")
+	fields := strings.Split(line, ":")
+	if len(fields) != 7 || fields[0] == "" {
+		return account{}, fmt.Errorf("getent printed %q, which is no entry of passwd", line)
+	}
+	return newAccount(&user.User{Username: fields[0], Uid: fields[2], Gid: fields[3], HomeDir: fields[5]}, strings.Fields(groups))
+}
+
+func newAccount(u *user.User, groups []string) (account, error) {
+	var ids []uint32
+	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
+		id, err := strconv.ParseUint(text, 10, 32)
+		if err != nil {
+			return account{}, err
+		}
+		ids = append(ids, uint32(id))
+	}
+	return account{name: u.Username, home: u.HomeDir, credential: &syscall.Credential{Uid: ids[0], Gid: ids[1], Groups: ids[2:]}}, nil
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,16 +31,47 @@ type cgroup struct {
 // cgroupCounter numbers the cgroups that this process makes.
 var cgroupCounter atomic.Uint64
 
-// makeCgroup makes a cgroup below that of this process. It returns nil if that is impossible.
-func makeCgroup(name string) *cgroup {
-	own := ownCgroupDir()
-	if own == "" {
+// cgroupParent is the cgroup in which those of commands are made.
+type cgroupParent struct {
+	dir      string // empty if there is no cgroup v2
+	maxTasks int    // limit of each command; 0 for none
+}
+
+// shareTasksOf limits each command to half of the tasks of a cgroup, so that one command cannot keep the others from
+// starting processes. This process must be alone in that cgroup. Without a limit there, commands get none.
+func shareTasksOf(dir string) cgroupParent {
+	parent := cgroupParent{dir: dir}
+	text, _ := os.ReadFile(filepath.Join(dir, "pids.max"))
+	limit, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if dir == "" || err != nil {
+		return parent
+	}
+
+	// A cgroup that passes a controller on must have no process itself.
+	leaf := filepath.Join(dir, "helper")
+	if os.Mkdir(leaf, 0o755) == nil && writeSetting(leaf, "cgroup.procs", "0") == nil && writeSetting(dir, "cgroup.subtree_control", "+pids") == nil {
+		parent.maxTasks = limit / 2
+	}
+	return parent
+}
+
+func writeSetting(dir, file, value string) error {
+	return os.WriteFile(filepath.Join(dir, file), []byte(value), 0o644)
+}
+
+// makeCgroup makes the cgroup of a command. It returns nil if that is impossible.
+func (p cgroupParent) makeCgroup(name string) *cgroup {
+	if p.dir == "" {
 		return nil
 	}
-	g := &cgroup{dir: filepath.Join(own, fmt.Sprintf("%s%s-%d-%d", cgroupPrefix, name, os.Getpid(), cgroupCounter.Add(1)))}
+	g := &cgroup{dir: filepath.Join(p.dir, fmt.Sprintf("%s%s-%d-%d", cgroupPrefix, name, os.Getpid(), cgroupCounter.Add(1)))}
 	if os.Mkdir(g.dir, 0o755) != nil {
 		return nil
 	}
+	if p.maxTasks > 0 {
+		_ = writeSetting(g.dir, "pids.max", strconv.Itoa(p.maxTasks)) // if this fails, the parent's limit remains
+	}
+
 	_, err := os.Stat(filepath.Join(g.dir, "cgroup.kill")) // since Linux 5.14
 	if err == nil {
 		g.fd, err = os.Open(g.dir)
@@ -69,7 +102,7 @@ func (c *cgroup) addTo(attr *syscall.SysProcAttr) {
 // kill kills all processes in the cgroup.
 func (c *cgroup) kill() {
 	if c != nil {
-		_ = os.WriteFile(filepath.Join(c.dir, "cgroup.kill"), []byte("1"), 0)
+		_ = writeSetting(c.dir, "cgroup.kill", "1")
 	}
 }
 

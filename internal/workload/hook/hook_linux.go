@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
@@ -32,10 +33,10 @@ type Command struct {
 	// Argv is the program, by its absolute path, and its arguments; required. No
 	// shell sees them.
 	Argv []string
-	// Env is the whole environment, besides a plain PATH.
+	// Env is the whole environment, besides a plain PATH, and HOME, USER and LOGNAME of the user.
 	Env []string
-	// User is the name or uid of the user that runs the command. The default is an unprivileged user if this process is
-	// root, and otherwise the user of this process.
+	// User is the name or uid of the user that runs the command. The default is the user of this process. If that is
+	// root, the default is an unprivileged user. Only the default user cannot gain privileges, as by sudo.
 	User string
 	// Timeout is required. After it, the command is killed with all processes that it has started.
 	Timeout time.Duration
@@ -48,8 +49,6 @@ type Command struct {
 	Strict bool
 	// KeepStart keeps the start of the output instead of its end. The rest is read and discarded.
 	KeepStart bool
-	// Quiet keeps the starts and ends of a command that runs often out of systemd's journal.
-	Quiet bool
 }
 
 func (c *Command) validate() error {
@@ -67,7 +66,7 @@ func (c *Command) validate() error {
 // killed. When ctx ends the command is killed. Its remaining processes are killed too: all of them if a v2 cgroup can be
 // made, otherwise those in its process group.
 func Run(ctx context.Context, c Command) ([]byte, error) {
-	e := newExecution(c)
+	e := newExecution(c, cgroupParent{dir: ownCgroupDir()})
 	err := e.run(ctx)
 	return e.stdout.b, err
 }
@@ -75,13 +74,15 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 // execution is one run of a command.
 type execution struct {
 	Command
-	stdout, stderr outputBuffer
-	started        bool
+	cgroups            cgroupParent
+	stdout, stderr     outputBuffer
+	started, hadCgroup bool
 }
 
-func newExecution(c Command) *execution {
+func newExecution(c Command, cgroups cgroupParent) *execution {
 	return &execution{
 		Command: c,
+		cgroups: cgroups,
 		stdout:  outputBuffer{maxBytes: c.Output, strict: c.Strict, keepStart: c.KeepStart, full: make(chan struct{})},
 		stderr:  outputBuffer{maxBytes: c.Output},
 	}
@@ -91,10 +92,15 @@ func (e *execution) run(ctx context.Context) error {
 	if err := e.validate(); err != nil {
 		return err
 	}
-	runAs, err := accountOf(e.User)
+	runAs, err := accountOf(ctx, e.User)
 	if err != nil {
 		return err
 	}
+
+	// If the program's file system hangs, wait here. During an exec, the Go runtime could not stop the thread for a garbage
+	// collection, and all other commands would wait too.
+	_, _ = os.Stat(e.Argv[0])
+
 	ended := make(chan error)
 	go func() { ended <- e.runOnOwnThread(ctx, runAs) }()
 	return <-ended
@@ -103,7 +109,7 @@ func (e *execution) run(ctx context.Context) error {
 // runOnOwnThread drops the privileges of one OS thread and starts the command from it, so that the command inherits the
 // restrictions. Call it in a new goroutine: the thread is discarded when that goroutine exits. It blocks until the command
 // has finished, because the thread's exit would kill the command (Pdeathsig).
-func (e *execution) runOnOwnThread(ctx context.Context, runAs *account) error {
+func (e *execution) runOnOwnThread(ctx context.Context, runAs account) error {
 	runtime.LockOSThread() // stays locked, so that the confined thread ends with the goroutine
 	if unix.Gettid() == unix.Getpid() {
 		// This is the main thread, which cannot be discarded and so must keep its privileges. Retry in a new goroutine. That
@@ -114,15 +120,15 @@ func (e *execution) runOnOwnThread(ctx context.Context, runAs *account) error {
 		return <-ended
 	}
 
-	root := os.Geteuid() == 0
-	if _, err := program.ConfineThread(program.Confinement{Plain: root && runAs.isRoot(), Privileged: root}); err != nil {
+	confinement := program.Confinement{Plain: e.User != "", Privileged: os.Geteuid() == 0, KeepBoundingSet: true}
+	if _, err := program.ConfineThread(confinement); err != nil {
 		return fmt.Errorf("confine the command: %w", err)
 	}
 	return e.startAndWait(ctx, runAs)
 }
 
-func (e *execution) startAndWait(ctx context.Context, runAs *account) error {
-	group := makeCgroup(e.Name)
+func (e *execution) startAndWait(ctx context.Context, runAs account) error {
+	group := e.cgroups.makeCgroup(e.Name)
 	defer func() { group.remove() }()
 	ctx, cancel := context.WithTimeoutCause(ctx, e.Timeout, ErrTooSlow)
 	defer cancel()
@@ -136,7 +142,7 @@ func (e *execution) startAndWait(ctx context.Context, runAs *account) error {
 	if err != nil {
 		return err
 	}
-	e.started = true
+	e.started, e.hadCgroup = true, group != nil
 	pid := cmd.Process.Pid
 	program.ResetOOMScore(pid)
 
@@ -159,6 +165,9 @@ func (e *execution) startAndWait(ctx context.Context, runAs *account) error {
 	<-ended
 	group.kill() // also kills the processes that have left the process group
 	err = cmd.Wait()
+	if errors.Is(killReason, ErrTooSlow) && cmd.ProcessState != nil && cmd.ProcessState.Exited() {
+		killReason = nil // the command had ended by itself, and this process was late
+	}
 	switch {
 	case killReason != nil:
 		err = killReason
@@ -168,15 +177,15 @@ func (e *execution) startAndWait(ctx context.Context, runAs *account) error {
 	return err
 }
 
-func (e *execution) start(group *cgroup, runAs *account) (*exec.Cmd, error) {
+func (e *execution) start(group *cgroup, runAs account) (*exec.Cmd, error) {
 	cmd := exec.Command(e.Argv[0], e.Argv[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, e.Env...)
+	cmd.Env = slices.Concat([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, runAs.environment(), e.Env)
 	cmd.Stdout, cmd.Stderr = &e.stdout, &e.stderr
 	if e.Errors {
 		cmd.Stderr = &e.stdout
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: runAs.credential(), Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: runAs.credential, Pdeathsig: syscall.SIGKILL}
 	group.addTo(cmd.SysProcAttr)
 	cmd.WaitDelay = time.Second // for a process that has left the group and holds the pipe
 	return cmd, cmd.Start()

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -78,7 +79,7 @@ func TestCommandRunsUnprivilegedInACleanEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	who := strconv.Itoa(privateUID)
+	who := strconv.Itoa(defaultUID)
 	if os.Geteuid() != 0 {
 		who = strconv.Itoa(os.Geteuid())
 	}
@@ -93,10 +94,10 @@ func TestCommandRunsUnprivilegedInACleanEnvironment(t *testing.T) {
 	}
 	for line := range strings.Lines(said) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
-		if strings.HasPrefix(name, "Cap") && strings.Trim(value, "\t0") != "" && os.Geteuid() == 0 {
+		if strings.HasPrefix(name, "Cap") && name != "CapBnd" && strings.Trim(value, "\t0") != "" && os.Geteuid() == 0 {
 			t.Errorf("it has %s", line)
 		}
-		if strings.HasPrefix(line, "HOME=") || strings.HasPrefix(line, "GO") {
+		if strings.HasPrefix(line, "GO") {
 			t.Errorf("its environment has %s", line)
 		}
 	}
@@ -121,6 +122,51 @@ func TestHookRunsAsTheNamedUserAndRejectsAnUnknownOne(t *testing.T) {
 	c.User = "no-such-one"
 	if _, err := Run(t.Context(), c); err == nil || !strings.Contains(err.Error(), "no such user") {
 		t.Error(err)
+	}
+}
+
+func TestCommandHasTheVariablesOfItsAccount(t *testing.T) {
+	u, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("HOME", "/of/the/agent")
+	c, _ := shell(t, "echo $HOME $USER $LOGNAME")
+	if c.Env = []string{"LOGNAME=declared"}; os.Geteuid() == 0 {
+		c.User = "0"
+	}
+	if out, err := Run(t.Context(), c); err != nil || string(out) != u.HomeDir+" "+u.Username+" declared\n" {
+		t.Errorf("%q, %v", out, err)
+	}
+}
+
+func FuzzParseAccount(f *testing.F) {
+	f.Add("ann:*:5000:5001:Ann:/home/ann:/bin/sh\n", "5001 27\n")
+	f.Add("ann:*::-1:::", "x")
+	f.Fuzz(func(t *testing.T, entry, groups string) {
+		a, err := parseAccount(entry, groups)
+		if err != nil {
+			return
+		}
+		uid, err := strconv.ParseUint(strings.Split(entry, ":")[2], 10, 32)
+		if err != nil || a.name == "" || uint64(a.credential.Uid) != uid || len(a.credential.Groups) != len(strings.Fields(groups)) {
+			t.Errorf("%+v, %+v", a, a.credential)
+		}
+	})
+}
+
+// TestEachCommandGetsHalfOfTheTasks uses plain files, because few machines let a test have the controller pids.
+func TestEachCommandGetsHalfOfTheTasks(t *testing.T) {
+	for limit, want := range map[string]int{"4915\n": 2457, "max\n": 0} {
+		dir := t.TempDir()
+		if err := writeSetting(dir, "pids.max", limit); err != nil {
+			t.Fatal(err)
+		}
+		parent := shareTasksOf(dir)
+		controllers, _ := os.ReadFile(filepath.Join(dir, "cgroup.subtree_control"))
+		if parent.maxTasks != want || (string(controllers) == "+pids") != (want > 0) {
+			t.Errorf("limit %q: %+v, controllers %q", limit, parent, controllers)
+		}
 	}
 }
 
@@ -150,7 +196,7 @@ func TestRunReturnsExitStatusAndOutput(t *testing.T) {
 func TestTimeoutKillsTheCommandAndItsChildren(t *testing.T) {
 	tiertest.Heavy(t, "makes control groups")
 	c, dir := shell(t, `trap "" TERM; sleep 1000 & echo $! >$1/near; setsid sh -c 'echo $$ >'$1'/far; exec sleep 1000' & until test -s $1/far; do sleep 0.01; done; echo waiting; wait`)
-	grouped := makeCgroup("try")
+	grouped := cgroupParent{dir: ownCgroupDir()}.makeCgroup("try")
 	grouped.remove()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	watched := make(chan struct{})
@@ -186,7 +232,8 @@ func TestTimeoutKillsTheCommandAndItsChildren(t *testing.T) {
 // TestStaleCgroupsAreRemoved checks that RemoveStaleCgroups ends the commands that a killed process left, and no others.
 func TestStaleCgroupsAreRemoved(t *testing.T) {
 	tiertest.Heavy(t, "makes control groups")
-	mine, other := makeCgroup("swept"), makeCgroup("kept")
+	parent := cgroupParent{dir: ownCgroupDir()}
+	mine, other := parent.makeCgroup("swept"), parent.makeCgroup("kept")
 	if mine == nil {
 		t.Skip("needs a cgroup v2 in which groups can be made")
 	}

@@ -7,14 +7,15 @@ import (
 	"os/exec"
 )
 
-// Result describes one run of a command. It is plain data, because it can come from another process (see Delegate).
+// Result describes one run of a command. It is plain data, because it can come from another process (see Runner).
 type Result struct {
-	Started bool   // the program was executed
-	Exited  bool   // it exited by itself
-	Status  int    // its exit status, if it exited
-	Cause   string // why it did not start, or did not exit by itself
-	Output  []byte
-	Stderr  []byte // the end of stderr; empty with Command.Errors
+	Started  bool   // the program was executed
+	Exited   bool   // it exited by itself
+	TimedOut bool   // it was killed because its timeout had passed
+	Status   int    // its exit status, if it exited
+	Cause    string // why it did not start, or did not exit by itself
+	Output   []byte
+	Stderr   []byte // the end of stderr; empty with Command.Errors
 }
 
 // Err returns why the command has failed, or nil if it exited with status 0.
@@ -30,9 +31,13 @@ func (r Result) Err() error {
 
 // Execute runs a command as Run does, and describes how it ended.
 func Execute(ctx context.Context, c Command) Result {
-	e := newExecution(c)
-	err := e.run(ctx)
-	r := Result{Started: e.started, Output: e.stdout.b, Stderr: e.stderr.b}
+	e := newExecution(c, cgroupParent{dir: ownCgroupDir()})
+	return e.resultOf(e.run(ctx))
+}
+
+// resultOf describes an execution that has ended with err.
+func (e *execution) resultOf(err error) Result {
+	r := Result{Started: e.started, TimedOut: errors.Is(err, ErrTooSlow), Output: e.stdout.b, Stderr: e.stderr.b}
 
 	exit, isExit := errors.AsType[*exec.ExitError](err)
 	switch {

@@ -19,6 +19,9 @@ type Confinement struct {
 	Privileged bool // the thread runs as root, so there are capabilities to drop
 	KeepGroups bool // keep the thread's supplementary groups, which are already right for the copy
 	KeepClass  bool // children keep the thread's scheduling class
+	// KeepBoundingSet lets a program with a file capability start, which the kernel refuses if the set lacks it.
+	// no_new_privs still withholds the capability.
+	KeepBoundingSet bool
 	// Settings supplies the children's umask. If Settings.LowPorts is set, CAP_NET_BIND_SERVICE stays in the capability
 	// bounding set.
 	Settings workload.Settings
@@ -77,7 +80,11 @@ func ConfineThread(c Confinement) (warn, err error) {
 	}
 
 	if c.Privileged {
-		if e := errors.Join(dropInheritableCaps(), dropBoundingSet(c.AmbientCaps())); e != nil {
+		e := dropInheritableCaps()
+		if !c.KeepBoundingSet {
+			e = errors.Join(e, dropBoundingSet(c.AmbientCaps()))
+		}
+		if e != nil {
 			warn = errors.Join(warn, fmt.Errorf("copies keep the capability bounding set: %w", e))
 		}
 	}

@@ -26,45 +26,55 @@ const (
 	redialInterval = 50 * time.Millisecond
 )
 
-// RunHook runs a user's command in a transient unit, where it sees the host instead of this process's sandbox. helper is the
-// command line of hook.RunHelper, which is the unit's main process. RunHook may be called from any goroutine, and needs no Driver.
-func RunHook(ctx context.Context, helper []string, description string, c hook.Command) hook.Result {
-	return hook.Delegate(ctx, c, func(socket *os.File) error {
-		props := []property{
+// NewHookRunner returns a runner whose helper is a transient unit, where users' commands see the host instead of this
+// process's sandbox. helper is the command line of hook.RunHelper. quiet keeps the starts and ends of the unit out of the
+// journal; a host without cgroups for commands has one for each command. The runner needs no Driver.
+func NewHookRunner(helper []string, description string, quiet bool) *hook.Runner {
+	return hook.NewRunner(func(ctx context.Context, socket *os.File) (kill func(), err error) {
+		unit := hookPrefix + nonce() + nonce() + unitSuffix
+		props := append(unitRetentionProps(false),
 			prop("Description", description),
 			prop("ExecStart", []execStart{execStartFor(helper[0], helper, workload.Spec{})}),
 			prop("StandardInputFileDescriptor", dbus.UnixFD(socket.Fd())),
 			prop("StandardOutput", "null"), prop("StandardError", "null"),
-			prop("DefaultDependencies", false),      // otherwise each start would queue jobs for the units of the boot
-			prop("DelegateControllers", []string{}), // the helper makes a cgroup for the command
-			prop("OOMPolicy", "continue"),           // the helper must survive, to report the kill
+			prop("DefaultDependencies", false),            // otherwise each start would queue jobs for the units of the boot
+			prop("DelegateControllers", []string{"pids"}), // the helper makes a cgroup for each command
+			prop("OOMPolicy", "continue"),                 // the helper must survive, to report the kill
 			prop("KillSignal", int32(syscall.SIGKILL)),
-		}
-		props = append(props, unitRetentionProps(false)...)
-		if c.Quiet {
+		)
+		if quiet {
 			props = append(props, prop("LogLevelMax", logLevelNotice))
 		}
-		if err := submitOnNewConnection(ctx, hookPrefix+nonce()+nonce()+unitSuffix, props); err != nil {
-			return fmt.Errorf("start a unit for the command: %w", err)
+
+		err = callOnNewConnection(ctx, func(ctx context.Context, b *bus) error { return b.submitTransientUnit(ctx, unit, props) })
+		if err != nil && !isBusError(err, "UnitExists") { // if it exists, an earlier attempt has got through
+			return nil, fmt.Errorf("start a unit for the command: %w", err)
 		}
-		return nil
+		return func() {
+			// If this fails, the helper still ends when it finds its sockets closed.
+			_ = callOnNewConnection(context.Background(), func(ctx context.Context, b *bus) error { return b.stopUnit(ctx, unit) })
+		}, nil
 	})
 }
 
-// submitOnNewConnection asks PID 1 to start a transient unit, and waits for PID 1 during a daemon-reexec. The connection is
-// closed at once, because PID 1 sends every open connection the signals of all units.
-func submitOnNewConnection(ctx context.Context, unit string, props []property) error {
+// callOnNewConnection repeats a call until PID 1 answers it, as after a daemon-reexec. The connection is closed at once,
+// because PID 1 sends every open connection the signals of all units.
+func callOnNewConnection(ctx context.Context, call func(context.Context, *bus) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
 	defer cancel()
 	b := newBus(pid1.Socket, slog.New(slog.DiscardHandler))
 	defer b.close()
 
 	for {
-		err := b.submitTransientUnit(ctx, unit, props)
-		if err == nil || isBusError(err, "UnitExists") { // an earlier attempt has got through
-			return nil
+		// PID 1 drops a connection if it reads a descriptor together with the end of the authentication.
+		conn, err := b.connection()
+		if err == nil {
+			err = pid1.Conn{Conn: conn}.PingUntilAnswered(ctx)
 		}
-		if _, refused := errors.AsType[dbus.Error](err); refused || !sleep.For(ctx, redialInterval) {
+		if err == nil {
+			err = call(ctx, b)
+		}
+		if _, refused := errors.AsType[dbus.Error](err); err == nil || refused || !sleep.For(ctx, redialInterval) {
 			return err
 		}
 	}
