@@ -316,7 +316,7 @@ func TestHostLevelRuleActsOnLocalCopies(t *testing.T) {
 			Name: "x", When: "unit.failures > 0", Scope: "unit:x.service", Cooldown: intent.Second, Act: []intent.Action{{Op: "evict"}},
 		}),
 		"throttle() of a unit needs its name": {
-			Name: "x", When: "unit.failures > 0", Scope: "unit:x*",
+			Name: "x", When: "unit.failures > 0", Scope: "unit:*.service",
 			Act: []intent.Action{{Op: "throttle", Args: map[string]string{"cpu": "50%"}}}, Cooldown: intent.Minute, Limit: "1/30m",
 		},
 		"restart() of a unit needs its name": limit(intent.Reflex{

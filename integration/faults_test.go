@@ -52,7 +52,7 @@ func TestCommandsExplainWrongInput(t *testing.T) {
 		{"unknown field", "app \"web\" {\n" + run + " cuont = 3\n}", 2, []string{"unknown field.hcl:5", "cuont"}},
 		{"long name", "app \"" + strings.Repeat("x", 300) + "\" {\n" + run + "}", 2, []string{"name"}},
 		{
-			"units by a pattern", "reflex \"r\" {\n scope = \"unit:nginx*\"\n when = \"unit.state == 'failed'\"\n" +
+			"all services", "reflex \"r\" {\n scope = \"unit:*.service\"\n when = \"unit.state == 'failed'\"\n" +
 				" act = [throttle({ cpu = \"50%\" })]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}", 2, []string{"act[0]", "needs its name"},
 		},
 		{"binary missing", "app \"nobin\" {\n run {\n command = [\"/no/such/binary\"]\n }\n}", 1, []string{"/no/such/binary"}},

@@ -169,10 +169,21 @@ func (a Action) check(f field) {
 
 // Unit returns the systemd unit that an action names, as in restart("unit:nginx.service").
 func (a Action) Unit() (unit string, ok bool) {
-	if unit, ok = strings.CutPrefix(a.Target, "unit:"); ok && slices.Contains([]string{"restart", "stop", "signal", "throttle"}, a.Op) {
+	if unit, ok = strings.CutPrefix(a.Target, "unit:"); ok && a.CanActOnUnit() {
 		return unit, true
 	}
 	return "", false
+}
+
+// CanActOnUnit reports whether the action's operation exists for systemd units.
+func (a Action) CanActOnUnit() bool {
+	return slices.Contains([]string{"restart", "stop", "signal", "throttle"}, a.Op)
+}
+
+// ActsOnMatchedUnits reports whether an action is aimed at the systemd units that a pattern in the scope matches.
+func (r Reflex) ActsOnMatchedUnits() bool {
+	pattern, isUnit := strings.CutPrefix(r.Scope, "unit:")
+	return isUnit && strings.Contains(pattern, "*") && slices.ContainsFunc(r.Act, func(a Action) bool { return a.CanActOnUnit() && a.Target == "" })
 }
 
 // checkRateLimit validates a limit such as "3/10m".

@@ -371,8 +371,9 @@ func (e *Engine) subscribe(inst *ruleInstance) {
 		units = append(slices.Clone(units), t.Name)
 	}
 	for _, unit := range units {
-		inst.addInput(e.variables.getOrCreate(UnitState, Target{ScopeUnit, unit}))
-		inst.addInput(e.variables.getOrCreate(UnitInUse, Target{ScopeUnit, unit}))
+		for _, id := range []VarID{UnitState, UnitSub, UnitInUse} {
+			inst.addInput(e.variables.getOrCreate(id, Target{ScopeUnit, unit}))
+		}
 	}
 }
 

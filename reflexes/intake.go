@@ -3,8 +3,10 @@ package reflexes
 // windowVarsByCounter lists, for each counter, the variables that count its increments within a time window.
 var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
 	for i := range varTable {
-		if of := varTable[i].Of; of != 0 {
-			out[of] = append(out[of], VarID(i))
+		for _, of := range []VarID{varTable[i].Of, varTable[i].AlsoOf} {
+			if of != 0 {
+				out[of] = append(out[of], VarID(i))
+			}
 		}
 	}
 	return out

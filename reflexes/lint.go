@@ -174,6 +174,8 @@ var varChangesByAction = []varChange{
 	{"stop", AppReady, Bool(false), false},
 	{"stop", AppReadyRatio, Float(0), false},
 	{"throttle", AppPSICPUSome10s, Float(1), false},
+	{"restart", UnitUptime, Float(0), false},
+	{"stop", UnitUptime, Float(0), false},
 	{"stop", UnitState, Text("inactive"), false},
 }
 

@@ -2,6 +2,7 @@ package reflexes
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
@@ -33,15 +34,17 @@ func (input *conditionInput) lacksTarget() expr.Truth {
 	return expr.False
 }
 
-// lacksUnit reports whether a unit is not installed on this host. For a local repair, and for a rule that cannot act, a unit
-// that is disabled and has not run is missing too. Other rules have a consent that names the unit, and may start it.
+// lacksUnit reports whether a unit is not installed on this host. A unit that is not in use is missing too: for a local
+// repair, for an action on the matches of a pattern, and for a rule that cannot act. Other rules name the unit, as their
+// consent does, and may start it.
 func (input *conditionInput) lacksUnit(name string) expr.Truth {
 	unit, rule := Target{ScopeUnit, name}, input.rule
 	inUse, state := input.storedValue(UnitInUse, unit), input.storedValue(UnitState, unit)
+	needsUse := rule.LocalRepair || rule.onMatches
 	switch {
-	case inUse == Bool(false) && (!state.Known() || rule.LocalRepair || rule.cannotAct != ""):
+	case inUse == Bool(false) && (!state.Known() || needsUse || rule.cannotAct != ""):
 		return expr.True
-	case !inUse.Known() && rule.LocalRepair && slices.Contains(rule.units, name) && (!state.Known() || state == Text("inactive")):
+	case !inUse.Known() && needsUse && (!state.Known() || state == Text("inactive")):
 		return expr.Unknown
 	}
 	return expr.False
@@ -53,8 +56,11 @@ func (input *conditionInput) describeLack() string {
 	if unit.Scope != ScopeUnit {
 		unit = Target{ScopeUnit, input.rule.units[0]}
 	}
-	if input.storedValue(UnitState, unit).Known() {
+	switch {
+	case input.storedValue(UnitState, unit).Known():
 		return unit.Name + " is disabled and has not run"
+	case input.storedValue(UnitSub, unit).Known():
+		return "systemd reports a state of " + unit.Name + " that this release does not know"
 	}
 	return unit.Name + " is not installed"
 }
@@ -71,6 +77,14 @@ func (input *conditionInput) storedValue(id VarID, t Target) Value {
 
 // Units returns the systemd units that the rule names, in its scope or in an action.
 func (r *Rule) Units() []string { return r.units }
+
+// PatternOfUnitsInUse returns the rule's pattern of systemd units if the rule must know which of them are in use, or "".
+func (r *Rule) PatternOfUnitsInUse() string {
+	if r.Scope == ScopeUnit && strings.Contains(r.pattern, "*") && (r.LocalRepair || r.onMatches || slices.Contains(r.refs, variableRef{id: UnitInUse})) {
+		return r.pattern
+	}
+	return ""
+}
 
 // RepairsWithTargets returns the sorted names of the rules with local_repair that have something to act on here. Hosts
 // exchange these lists, so that a host knows whether others may want the same repair.

@@ -166,6 +166,19 @@ func (sim *replaySimulator) unitsOfRepairs() (readings []Reading) {
 	return readings
 }
 
+// matchedUnitsOfRepairs returns readings that say that the units which a story mentions are in use, if a pattern needs to
+// know that and the story has not said so.
+func (sim *replaySimulator) matchedUnitsOfRepairs(story []Reading) (readings []Reading) {
+	for _, f := range story {
+		inUse := sim.engine.variables[variableKey{UnitInUse, f.Target}]
+		isMatched := slices.ContainsFunc(sim.rules, func(r *Rule) bool { return r.PatternOfUnitsInUse() != "" && r.selects(f.Target) })
+		if isMatched && (inUse == nil || !inUse.value.Known()) {
+			readings = append(readings, Reading{Var: UnitInUse, Target: f.Target, Value: Bool(true), At: f.At})
+		}
+	}
+	return readings
+}
+
 // runUntil advances the simulation to the given time. On the way it wakes the engine and completes actions as they become
 // due.
 func (sim *replaySimulator) runUntil(endTime Uptime) {
@@ -212,6 +225,7 @@ func (sim *replaySimulator) step(readings []Reading) {
 			}
 		}
 	}
+	shifted = append(sim.matchedUnitsOfRepairs(readings), shifted...)
 	for i := range shifted {
 		shifted[i].At -= sim.bootedAt
 	}

@@ -36,6 +36,7 @@ type Rule struct {
 	edgeCounters  []VarID       // counters whose increments trigger the rule; empty for a level-triggered rule
 	edgeSense     string        // the sense that has the counter, if the condition names one
 	units         []string      // the systemd units that the scope and the actions name
+	onMatches     bool          // an action is aimed at each systemd unit that the pattern matches
 	cannotAct     string        // why this host runs the rule without some of its steps; see WithoutStepsAbove
 	holdFor       time.Duration
 	quota         syntax.CheckQuota // from for_checks; zero without it
@@ -104,6 +105,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b := ruleBuilder{rule: &Rule{
 		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, LocalRepair: r.LocalRepair, Rungs: groupIntoEscalationSteps(r.Act), source: r,
 		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(), Once: r.Once,
+		onMatches: r.ActsOnMatchedUnits(),
 	}}
 	b.rule.when = b.compileCondition(c.vars, "when", r.When)
 	if r.Clear != "" {
@@ -172,7 +174,7 @@ func (b *ruleBuilder) listNeededVariables() {
 	if unit, named := r.SingleTarget(); named && r.Scope == ScopeUnit && !slices.Contains(r.units, unit.Name) {
 		r.units = append(r.units, unit.Name)
 	}
-	if len(r.units) > 0 {
+	if len(r.units) > 0 || r.PatternOfUnitsInUse() != "" {
 		r.reads = append(r.reads, UnitInUse)
 	}
 	slices.Sort(r.reads)
@@ -252,7 +254,7 @@ func (r *Rule) SingleTarget() (Target, bool) {
 
 // selects reports whether the rule's scope selects target t.
 func (r *Rule) selects(t Target) bool {
-	if t.Scope != r.Scope {
+	if t.Scope != r.Scope || r.onMatches && !mayActOnMatchedUnit(t.Name) {
 		return false
 	}
 	if r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") {

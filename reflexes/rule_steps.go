@@ -8,7 +8,7 @@ import (
 )
 
 // SystemdUnitOfStep returns the systemd unit that a step acts on, or "": the one that the action names, or else
-// the one that the rule is about.
+// the one that the rule is about, which may be a pattern.
 func (r *Rule) SystemdUnitOfStep(step *Rung) string {
 	if step.unit == "" && r.Scope == ScopeUnit && step.op.onApp && step.Do.Op != "evict" && step.Do.Target == "" {
 		return r.pattern
@@ -44,12 +44,14 @@ func (b *ruleBuilder) resolveReach(step *Rung) {
 	if unit := r.SystemdUnitOfStep(step); unit != "" {
 		// The mesh does not know what depends on the unit.
 		step.op.class, step.op.durable = ClassB, true
+		if step.unit == "" && strings.Contains(unit, "*") {
+			b.checkUnitPattern(step)
+			return
+		}
 		if step.unit != "" {
 			if err := hostconfig.CheckUnits([]string{unit}); err != nil {
 				b.fail(r.fieldPathOfStep(step)+".target", "%v", err)
 			}
-		} else if strings.Contains(unit, "*") {
-			b.fail(r.fieldPathOfStep(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
 		}
 		if !slices.Contains(r.units, unit) {
 			r.units = append(r.units, unit)
@@ -58,6 +60,32 @@ func (b *ruleBuilder) resolveReach(step *Rung) {
 	if step.Do.Op == "run" && step.Do.Args["user"] != "" {
 		step.op.class = ClassB // another user, perhaps root, could reboot the host
 	}
+}
+
+// checkUnitPattern refuses an action on the units that the rule's pattern matches, if the pattern is too wide or matches
+// none that a rule may act on.
+func (b *ruleBuilder) checkUnitPattern(step *Rung) {
+	r, path := b.rule, b.rule.fieldPathOfStep(step)
+	for _, suffix := range unitSuffixes {
+		if matchesPattern(r.pattern, " "+suffix) { // no name has a space, so only a star can match it
+			b.fail(path, "%s() of a unit needs its name, or a part of it, as in scope = \"unit:site-*.service\"; %q matches every %s",
+				step.Do.Op, r.pattern, suffix[1:])
+			return
+		}
+	}
+
+	// Try the name in which each star is a letter, and that name as a service.
+	example := strings.ReplaceAll(r.pattern, "*", "x")
+	if !mayActOnMatchedUnit(example) && (!strings.HasSuffix(r.pattern, "*") || !mayActOnMatchedUnit(example+".service")) {
+		b.fail(path, "%s() cannot act on what %q matches; want services, sockets, timers, mounts or paths that are not ganglion's own, "+
+			"as in scope = \"unit:site-*.service\"", step.Do.Op, r.pattern)
+	}
+}
+
+// mayActOnMatchedUnit reports whether an action may be aimed at a unit that a pattern matches. That excludes templates, and
+// the units that no consent can name, such as ganglion's own.
+func mayActOnMatchedUnit(name string) bool {
+	return !strings.Contains(name, "@.") && hostconfig.CheckUnits([]string{name}) == nil
 }
 
 // resolveApp finds the app or copy that an action is aimed at.

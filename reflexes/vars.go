@@ -29,8 +29,9 @@ type Var struct {
 	// exit.count. Rules can read both only while they evaluate a new event.
 	With VarID
 	// Of and Window define a count of recent events, which the engine computes. For example, exit.count_1m has Of =
-	// ExitCount and Window = time.Minute.
+	// ExitCount and Window = time.Minute. AlsoOf is a second counter of the same sense, whose events count too.
 	Of     VarID
+	AlsoOf VarID
 	Window time.Duration
 }
 

@@ -88,7 +88,9 @@ const (
 	UnitState
 	UnitSub
 	UnitInUse
+	UnitUptime
 	UnitFailures
+	UnitAutoRestarts
 	UnitFailures10m
 	UnitMemBytes
 	UnitMemRatio
@@ -276,15 +278,20 @@ var varTable = [...]Var{
 	DiskBusy: {Name: "disk.busy_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeDisk, Source: "/proc/diskstats", MaxAge: 5 * time.Second,
 		Doc: "share of the last second in which its device was busy; Unknown without a device"},
 	UnitState: {Name: "unit.state", Type: expr.StringType, Scope: ScopeUnit, Source: "systemd",
-		Doc: "ActiveState: \"active\", \"activating\", \"failed\", \"inactive\", …"},
+		Doc: "ActiveState: \"active\", \"activating\", \"failed\", \"inactive\", …; \"activating\" also while a start is queued"},
 	UnitSub: {Name: "unit.sub", Type: expr.StringType, Scope: ScopeUnit, Source: "systemd",
-		Doc: "SubState: \"running\", \"dead\", \"auto-restart\", …"},
+		Doc: "SubState: \"running\", \"dead\", \"auto-restart\", …; or \"queued\""},
 	UnitInUse: {Name: "unit.in_use", Type: expr.BoolType, Scope: ScopeUnit, Source: "systemd",
-		Doc: "false if it is not installed, is masked, or is disabled and has not run; known for the units that rules name"},
+		Doc: "it is enabled, is wanted by a unit that is up, or has run, and is not masked"},
+	UnitUptime: {Name: "unit.uptime_seconds", Type: expr.FloatType, Unit: "seconds", Scope: ScopeUnit, Source: "systemd", MaxAge: 5 * time.Second,
+		Doc: "time since it became active; 0 while it is not"},
 	UnitFailures: {Name: "unit.failures", Type: expr.IntType, Scope: ScopeUnit, Source: "systemd", Edge: true,
-		Doc: "times that it went to failed"},
-	UnitFailures10m: {Name: "unit.failures_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine", Of: UnitFailures, Window: 10 * time.Minute,
-		Doc: "the same within ten minutes"},
+		Doc: "times that it failed and systemd did not restart it"},
+	UnitAutoRestarts: {Name: "unit.auto_restarts", Type: expr.IntType, Scope: ScopeUnit, Source: "systemd", Edge: true,
+		Doc: "times that it failed and systemd restarted it"},
+	UnitFailures10m: {Name: "unit.failures_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine",
+		Of: UnitFailures, AlsoOf: UnitAutoRestarts, Window: 10 * time.Minute,
+		Doc: "both together within ten minutes"},
 	UnitMemBytes: {Name: "unit.mem_bytes", Type: expr.IntType, Unit: "bytes", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,
 		Doc: "memory that it uses; Unknown while it does not run, like the next three"},
 	UnitMemRatio: {Name: "unit.mem_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,

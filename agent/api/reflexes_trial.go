@@ -37,7 +37,7 @@ type RuleTrial struct {
 type TargetTrial struct {
 	Target  string       `json:"target"`
 	Verdict TrialVerdict `json:"verdict"`
-	Why     string       `json:"why,omitempty"` // for VerdictNoTarget: what the host lacks; for VerdictNotHere: the reason
+	Why     string       `json:"why,omitempty"` // what the host lacks, or why it would not act on this target
 	Action  string       `json:"action"`        // the rule's first step
 	Facts   []ReflexFact `json:"facts"`
 }

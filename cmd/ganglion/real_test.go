@@ -268,7 +268,7 @@ func ruling(t *testing.T, write func(string), ok func(int, string, ...string) st
 	ok(2, ".hcl:2", "apply", script) // without observe mode
 	write("reflex \"r\" {\n when = \"host.cpu.cont > 0\"\n act = [emit(\"seen\")]\n}\n")
 	ok(2, "did you mean host.cpu.count?", "apply", script)
-	write("reflex \"r\" {\n scope = \"unit:nginx*\"\n when = \"unit.state == 'failed'\"\n" +
+	write("reflex \"r\" {\n scope = \"unit:*.service\"\n when = \"unit.state == 'failed'\"\n" +
 		" act = [throttle({ cpu = \"50%\" })]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}\n")
 	ok(2, "throttle() of a unit needs its name", "apply", script)
 	write("reflex \"r\" {\n when = \"host.memory.available_ratio > 0.05\"\n act = [claim(\"10.0.0.9\")]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}\n")

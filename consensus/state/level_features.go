@@ -4,6 +4,7 @@ import (
 	"reflect"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
 // Feature is an addition to the commands, the state or the declarations above the floor (MinLevel).
@@ -27,6 +28,13 @@ type Feature struct {
 // so a voter has nothing new to decode.
 func formOf[T any](uses func(T) bool) func(reflect.Value) bool {
 	return func(v reflect.Value) bool { return v.Type() == reflect.TypeFor[T]() && uses(v.Interface().(T)) }
+}
+
+// formOfVariable returns a Feature.form for the reflexes that read a variable.
+func formOfVariable(name string) func(reflect.Value) bool {
+	return formOf(func(r intent.Reflex) bool {
+		return expr.ReadsVariable(r.When, name) || expr.ReadsVariable(r.Clear, name)
+	})
 }
 
 // features lists every addition above the floor, and is never modified. A release puts all its additions at one new level.
@@ -59,6 +67,9 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "for_checks of a reflex", Fields: []string{"intent.Reflex.ForChecks", "intent.Reflex.Every"}},
 	{Level: WriterLevel, Name: "once of a reflex", Fields: []string{"intent.Reflex.Once", "state.Command.PeerHandled", "state.Reflex.HandledPeers"}},
 	{Level: WriterLevel, Name: "match of a sense", Fields: []string{"intent.Sense.Match"}},
+	{Level: WriterLevel, Name: "an action on the units that a pattern matches", form: formOf(intent.Reflex.ActsOnMatchedUnits)},
+	{Level: WriterLevel, Name: "unit.uptime_seconds", form: formOfVariable("unit.uptime_seconds")},
+	{Level: WriterLevel, Name: "unit.auto_restarts", form: formOfVariable("unit.auto_restarts")},
 	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }

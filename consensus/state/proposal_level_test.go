@@ -43,3 +43,23 @@ func TestAmbiguousCronDayFieldsAreRewritten(t *testing.T) {
 		t.Errorf("the schedule is %s", got)
 	}
 }
+
+func TestNewVariablesAndPatternsOfUnitsRequireTheirLevel(t *testing.T) {
+	restart := []intent.Action{{Op: "restart"}}
+	for _, c := range []struct {
+		reflex  intent.Reflex
+		refused bool
+	}{
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.state == 'unit.uptime_seconds'", Act: restart}, false},
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.mem_bytes > 2GiB && unit.uptime_seconds > 60", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.state == 'failed'", Clear: "unit.uptime_seconds > 60", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.auto_restarts > 0", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a*", When: "unit.state == 'failed'", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a*", When: "unit.state == 'failed'", Act: []intent.Action{{Op: "restart", Target: "web"}}}, false},
+	} {
+		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Reflexes: []intent.Reflex{c.reflex}}}}
+		if err := ThisRelease().CheckCommand(put, MinLevel); (err != nil) != c.refused {
+			t.Errorf("%+v at the floor: %v", c.reflex, err)
+		}
+	}
+}

@@ -34,11 +34,16 @@ func TestCPUThrottleSuitePassesOnABootedHost(t *testing.T) {
 	runTests(t, h, "internal/workload/systemd", "TestThrottleOfAUnitSurvivesRestartsAndOperatorDropIns", "-test.v", "-test.run=^TestThrottle")
 }
 
-// TestSystemdUnitMonitoringTestsPassOnABootedHost runs the tests of the units sense on a host with systemd.
+// TestSystemdUnitMonitoringTestsPassOnABootedHost runs the tests of the units sense with systemd 252 and 257, which restart
+// a unit in different ways.
 func TestSystemdUnitMonitoringTestsPassOnABootedHost(t *testing.T) {
-	h := Boot(t, Options{})
-	h.CopyIn(t, "../../examples/reflexes/stuck-unit.hcl", "/opt/stuck-unit.hcl", 0o644) // beside the tests, which look for it there
-	runTests(t, h, "reflexes/senses", "TestUnits", "-test.v", "-test.run=^TestUnits")
+	for name, release := range map[string]Debian{"Debian12": Debian12, "Debian13": Debian13} {
+		t.Run(name, func(t *testing.T) {
+			h := Boot(t, Options{Debian: release})
+			h.CopyIn(t, "../../examples/reflexes/stuck-unit.hcl", "/opt/stuck-unit.hcl", 0o644) // beside the tests, which look for it there
+			runTests(t, h, "reflexes/senses", "TestUnits", "-test.v", "-test.run=^TestUnits")
+		})
+	}
 }
 
 // TestBuildProgramsAndImagesForNspawnHosts builds the programs and the images of the hosts that the other tests boot.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestReflexHealsAUnit: a unit that systemd has given up on is restarted by a
@@ -267,4 +268,120 @@ func TestReflexReadsTheMemoryOfAUnit(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// installServices writes services that only sleep, with extra lines for each.
+func (a agent) installServices(extra map[string]string) {
+	a.t.Helper()
+	for name, lines := range extra {
+		a.writeFile("/etc/systemd/system/"+name+".service",
+			"[Unit]\nStartLimitIntervalSec=0\n[Install]\nWantedBy=multi-user.target\n[Service]\nExecStart=/bin/sleep 86424\n"+lines, 0o644)
+	}
+	a.must("systemctl", "daemon-reload")
+}
+
+func (a agent) awaitActive(units ...string) {
+	a.t.Helper()
+	for _, unit := range units {
+		a.await(unit+" to be active", func() error {
+			if state := a.property(unit, "ActiveState"); state != "active" {
+				return fmt.Errorf("it is %s; suppressed: %v", state, a.told("reflex.>", "suppressed"))
+			}
+			return nil
+		})
+	}
+}
+
+const sitesRule = `reflex "sites" {
+  scope        = "unit:site-*.service"
+  when         = "unit.state == 'inactive' || unit.state == 'failed'"
+  act          = [restart()]
+  local_repair = true
+}
+`
+
+// TestReflexRepairsTheUnitsOfAPattern: the rule repairs the matched units that are in use and allowed, as reflex try predicts.
+// Neither a restart by systemd or by a person nor a shutdown sets it off.
+func TestReflexRepairsTheUnitsOfAPattern(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	a := agent{Host: Boot(t, Options{Debian: Debian13}), t: t}
+	startPackagedAgent(t, a.Host, "--local-repairs", "site-a.service,site-b.service,site-manual.service,site-off.service,site-always.service,mysql.service")
+	a.must("ganglion", "mesh", "set", "reflex_stage=off")
+	a.installServices(map[string]string{
+		"site-a": "", "site-b": "", "site-manual": "", "site-off": "", "site-refused": "", "mariadb": "",
+		"site-always": "Restart=always\nRestartSec=0\n[Unit]\nAfter=ganglion.service\n", // a shutdown stops it before the agent
+	})
+	a.must("sh", "-ec", `ln -s mariadb.service /etc/systemd/system/mysql.service
+		systemctl enable --now site-a site-b site-refused site-always; systemctl start site-manual; systemctl stop site-a site-refused`)
+	rules := sitesRule + strings.NewReplacer("sites", "mysql", "site-*", "mysql").Replace(sitesRule)
+	for _, line := range []string{
+		"unit:site-a.service: would restart() now", "unit:site-b.service: would not act",
+		"unit:site-refused.service: the condition holds, but the rule cannot act: local_repairs",
+		"unit:mysql.service: nothing to act on: mysql.service is disabled and has not run",
+	} {
+		a.says(line, "reflex", "try", a.file(rules))
+	}
+
+	a.apply(rules)
+	a.awaitActive("site-a")
+	a.must("sh", "-ec", `for i in $(seq 10); do
+			pid=$(systemctl show -P MainPID site-always); kill -KILL $pid
+			while systemctl show -P MainPID site-always | grep -qxE "0|$pid"; do sleep 0.05; done
+			systemctl restart site-always
+		done
+		systemctl start mariadb; systemctl kill --signal=KILL site-b mariadb; systemctl stop site-manual`)
+	a.await("four repairs, and the refusal", func() error {
+		fired, suppressed := a.told("reflex.>", "fired"), strings.Join(a.told("reflex.sites.>", "suppressed"), "\n")
+		if len(fired) != 4 || !strings.Contains(suppressed, "site-refused") {
+			return fmt.Errorf("fired %v, suppressed %v", fired, suppressed)
+		}
+		return nil
+	})
+	a.awaitActive("site-b", "site-manual", "mariadb")
+	for _, unit := range []string{"site-off", "site-refused"} {
+		if state := a.property(unit, "ActiveState"); state != "inactive" {
+			t.Errorf("%s is %s", unit, state)
+		}
+	}
+
+	// This unit holds the agent up for a while after the shutdown has stopped site-always.
+	a.installServices(map[string]string{"slow": "ExecStop=/bin/sleep 8\n[Unit]\nAfter=ganglion.service\nBefore=site-always.service\n"})
+	a.must("systemctl", "start", "slow")
+	a.must("systemctl", "enable", "ganglion.service")
+	if err := a.PowerOff(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	a.PowerOn(t)
+	a.awaitMesh()
+	a.awaitActive("site-always")
+	if events := strings.Join(append(a.told("reflex.>", "fired"), a.told("reflex.>", "suppressed")...), "\n"); strings.Contains(events, "site-always") {
+		t.Errorf("the rule wanted to repair a unit that was sound:\n%s", events)
+	}
+}
+
+// TestReflexRestartsAUnitAtAnAge waits for three restarts, because a rule gives up after two that it takes for useless.
+func TestReflexRestartsAUnitAtAnAge(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	a := startMesh(t, "--local-repairs", "game.service")
+	a.must("ganglion", "mesh", "set", "reflex_stage=off")
+	a.installServices(map[string]string{"game": ""})
+	a.must("systemctl", "start", "game")
+	a.apply("reflex \"age\" {\n scope = \"unit:game.service\"\n when = \"unit.uptime_seconds > 65\"\n act = [restart()]\n local_repair = true\n}\n")
+
+	startedAt := func() time.Duration {
+		microseconds, _ := strconv.Atoi(a.property("game", "ActiveEnterTimestampMonotonic"))
+		return time.Duration(microseconds) * time.Microsecond
+	}
+	for range 3 {
+		before := startedAt()
+		a.await("the restart", func() error {
+			if startedAt() == before {
+				return fmt.Errorf("the uptime is %s; suppressed: %v", a.variable("unit:game.service", "unit.uptime_seconds"), a.told("reflex.>", "suppressed"))
+			}
+			return nil
+		})
+		if age := startedAt() - before; age < 65*time.Second {
+			t.Errorf("restarted at the age of %s", age)
+		}
+	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ruleTargetNames lists the links, disks or units that rules mention by exact name, as in "link:eth0". A sense reports these
+// ruleTargetNames lists the links or disks that rules mention by exact name, as in "link:eth0". A sense reports these
 // even when they are missing, because a rule may be meant to detect that. It is safe for concurrent use.
 type ruleTargetNames struct {
 	changed chan struct{} // signals a change of names
@@ -26,10 +26,7 @@ func (n *ruleTargetNames) setDependentRules(rules []*reflexes.Rule, _ bool) {
 			names = append(names, t.Name)
 		}
 	}
-	n.setNames(names)
-}
 
-func (n *ruleTargetNames) setNames(names []string) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	n.mu.Lock()
@@ -38,8 +35,13 @@ func (n *ruleTargetNames) setNames(names []string) {
 		return
 	}
 	n.names = names
+	wake(n.changed)
+}
+
+// wake signals a channel of capacity 1 without blocking.
+func wake(c chan<- struct{}) {
 	select {
-	case n.changed <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // The limits and retry delays of a Set.
 const (
-	maxReadings     = 8192 // maximum number of current values that one sense may report
+	maxReadings     = 12288 // maximum number of current values that one sense may report
 	firstRetryDelay = time.Second
 	maxRetryDelay   = time.Minute
 )

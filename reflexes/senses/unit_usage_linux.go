@@ -115,10 +115,6 @@ func (u *UnitUsage) run(ctx context.Context, emit Emit) error {
 	})
 }
 
-func unitTarget(name string) reflexes.Target {
-	return reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}
-}
-
 // noteChanges marks the listing as outdated at each change of a unit, until the connection ends.
 func (u *UnitUsage) noteChanges(conn pid1.Conn) {
 	for {

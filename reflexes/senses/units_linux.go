@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -27,12 +30,14 @@ type UnitsConfig struct {
 	Logger *slog.Logger
 }
 
-// Units reports the state of systemd's units on each change. If a rule refers by name to a unit that is installed but not
-// loaded, that unit is reported as inactive.
+// Units reports the state of systemd's units on each change, without the states that a unit passes on its way to a start. A
+// unit that is not loaded is reported as inactive if a rule names it, or if it is in use and a repair's pattern matches it.
 type Units struct {
-	*ruleTargetNames
 	cfg   UnitsConfig
 	table *unitTable // last known state of the units; accessed only by Run
+
+	wanted       atomic.Pointer[unitNeeds]
+	needsChanged chan struct{}
 }
 
 // NewUnits returns a sense that reports the states of systemd's units.
@@ -46,22 +51,24 @@ func NewUnits(cfg UnitsConfig) (*Units, error) {
 	if cfg.Relist < time.Second {
 		return nil, fmt.Errorf("set up the sense of units: relist every %s: want at least 1s", cfg.Relist)
 	}
-	return &Units{ruleTargetNames: newRuleTargetNames(), cfg: cfg, table: newUnitTable()}, nil
+
+	u := &Units{cfg: cfg, table: newUnitTable(), needsChanged: make(chan struct{}, 1)}
+	u.wanted.Store(newUnitNeeds(nil, false))
+	return u, nil
 }
 
 // Name implements Sense.
 func (u *Units) Name() string { return "units" }
 
 // Vars implements Sense.
-func (u *Units) Vars() []reflexes.VarID { return unitVars }
+func (u *Units) Vars() []reflexes.VarID { return unitVars[:] }
 
 // setDependentRules implements dependentRulesSetter.
-func (u *Units) setDependentRules(rules []*reflexes.Rule, _ bool) {
-	var names []string
-	for _, r := range rules {
-		names = append(names, r.Units()...)
+func (u *Units) setDependentRules(rules []*reflexes.Rule, others bool) {
+	if old := u.wanted.Load(); old.others != others || !slices.Equal(old.rules, rules) {
+		u.wanted.Store(newUnitNeeds(rules, others))
+		wake(u.needsChanged)
 	}
-	u.setNames(names)
 }
 
 // reset implements resettable.
@@ -82,7 +89,7 @@ func (u *Units) run(ctx context.Context, emit Emit) error {
 		return err
 	}
 	defer conn.Close()
-	r := &unitWatchState{Units: u, conn: conn, emit: emit}
+	r := &unitWatchState{Units: u, conn: conn, emit: emit, needs: u.wanted.Load(), confirm: make(chan struct{}, 1), namesOutdated: true}
 	u.table.markAllUnitsDirty()
 	if err := conn.PingUntilAnswered(ctx); err != nil {
 		return err
@@ -103,10 +110,12 @@ type unitWatchState struct {
 	conn     pid1.Conn
 	emit     Emit
 	readings []reflexes.Reading
-	// aliases maps a unit's primary name in systemd to the other names by which rules refer to it.
-	aliases       map[string][]string
-	listTimer     *time.Timer // fires when all units are to be listed
-	listScheduled bool        // listTimer is running
+	needs    *unitNeeds
+
+	confirm       chan struct{} // signals that some units are unconfirmed
+	listTimer     *time.Timer   // fires when all units are to be listed
+	listScheduled bool          // listTimer is running
+	namesOutdated bool          // rules or unit files have changed since aliases and patterns were resolved
 }
 
 var errConnectionDropped = errors.New("systemd has dropped the connection")
@@ -114,9 +123,16 @@ var errConnectionDropped = errors.New("systemd has dropped the connection")
 func (u *unitWatchState) watchUnits(ctx context.Context) error {
 	relist := time.NewTicker(u.cfg.Relist)
 	defer relist.Stop()
-	u.listTimer, u.listScheduled = time.NewTimer(0), true
+	u.listTimer = time.NewTimer(time.Hour)
+	u.listTimer.Stop()
 	defer u.listTimer.Stop()
-	for {
+
+	var nextSecond <-chan time.Time // nil while no uptime is read
+	err := u.listAllUnits(ctx)
+	for err == nil {
+		if nextSecond == nil && u.needs.anyUptime() {
+			nextSecond = time.After(untilNextTick(u.cfg.Now(), time.Second))
+		}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -127,70 +143,101 @@ func (u *unitWatchState) watchUnits(ctx context.Context) error {
 				return errConnectionDropped
 			}
 			u.handleSignal(s)
-		case <-u.changed:
-			u.scheduleUnitListing()
-		case <-relist.C:
-			if err := u.listUnits(ctx); err != nil {
-				return err
+		case <-u.confirm:
+			err = u.confirmUnits(ctx)
+		case <-u.needsChanged:
+			if needs := u.wanted.Load(); needs != u.needs {
+				u.needs, u.namesOutdated = needs, true
+				err = u.listAllUnits(ctx)
 			}
+		case <-relist.C:
+			u.table.forgetSetups()
+			err = u.listAllUnits(ctx)
 		case <-u.listTimer.C:
 			u.listScheduled = false
-			if err := u.listUnits(ctx); err != nil {
-				return err
-			}
+			err = u.listAllUnits(ctx)
+		case <-nextSecond:
+			nextSecond = nil
+			u.reportUptimes()
 		}
 	}
+	return err
 }
 
 // handleSignal applies a D-Bus signal from systemd. If units may have been removed or reloaded, it schedules a fresh listing
 // of all units.
 func (u *unitWatchState) handleSignal(s *dbus.Signal) {
-	if u.applySignal(s) {
-		u.scheduleUnitListing()
-	}
-}
-
-func (u *unitWatchState) scheduleUnitListing() {
-	if !u.listScheduled {
+	if u.applySignal(s) && !u.listScheduled {
 		u.listScheduled = true
 		u.listTimer.Reset(relistDelay)
 	}
 }
 
-// applySignal emits the change that a D-Bus signal reports, and returns whether all units must be listed. UnitRemoved
+// applySignal takes in the change that a D-Bus signal reports, and returns whether all units must be listed. UnitRemoved
 // requires a listing, because systemd also sends it during a reload.
 func (u *unitWatchState) applySignal(s *dbus.Signal) (needsRelist bool) {
 	switch s.Name {
 	case pid1.OfManager + "UnitRemoved":
 		name, _ := firstArg[string](s.Body)
 		return !isIgnoredUnit(name)
-	case pid1.OfManager + "Reloading":
-		reloading, ok := firstArg[bool](s.Body)
-		return ok && !reloading
-	case "org.freedesktop.DBus.Properties.PropertiesChanged":
-	default:
-		return false
+	case pid1.OfManager + "Reloading", pid1.OfManager + "UnitFilesChanged":
+		hasBegun, _ := firstArg[bool](s.Body)
+		u.namesOutdated = u.namesOutdated || !hasBegun
+		return !hasBegun
+	case pid1.OfManager + "JobNew":
+		u.applyNewJob(s)
+	case pid1.Properties + "PropertiesChanged":
+		u.applyChangedProperties(s)
+	}
+	return false
+}
+
+// applyNewJob has a unit that is down listed, to see if the job starts it. A unit that systemd loads for the job sends no
+// change of its own.
+func (u *unitWatchState) applyNewJob(s *dbus.Signal) {
+	if len(s.Body) < 3 {
+		return
+	}
+	realName, _ := s.Body[2].(string)
+	for _, name := range u.table.namesOf(realName) {
+		if unit := u.table.units[name]; unit != nil && unit.isDown() {
+			unit.unconfirmed = true
+			wake(u.confirm)
+		}
+	}
+}
+
+func (u *unitWatchState) applyChangedProperties(s *dbus.Signal) {
+	iface, _ := firstArg[string](s.Body)
+	realName, isUnit := unitName(string(s.Path))
+	if iface != pid1.Unit || !isUnit || len(s.Body) < 2 {
+		return
 	}
 
-	iface, ok := firstArg[string](s.Body)
-	name, isUnit := unitName(string(s.Path))
-	if !ok || iface != pid1.Unit || !isUnit || len(s.Body) < 2 {
-		return false
-	}
 	props, _ := s.Body[1].(map[string]dbus.Variant)
-	active, _ := props["ActiveState"].Value().(string)
-	sub, _ := props["SubState"].Value().(string)
-	if active == "" {
-		return false
+	var status unitStatus
+	status.active, _ = props["ActiveState"].Value().(string)
+	status.sub, _ = props["SubState"].Value().(string)
+	if status.active == "" {
+		return
 	}
+	job, _ := props["Job"].Value().([]any)
+	jobID, _ := firstArg[uint32](job)
+	status.hasJob = jobID != 0
+	activeSince, _ := props["ActiveEnterTimestampMonotonic"].Value().(uint64)
 
-	at := u.cfg.Now()
-	u.readings = u.table.updateUnit(name, active, sub, at, u.readings[:0])
-	for _, alias := range u.aliases[name] {
-		u.readings = u.table.updateUnit(alias, active, sub, at, u.readings)
+	for _, name := range u.table.namesOf(realName) {
+		unit := u.table.track(name)
+		if unit == nil {
+			continue
+		}
+		if unit.applySignal(status, time.Duration(activeSince)*time.Microsecond, u.table.listed); unit.unconfirmed {
+			wake(u.confirm)
+		} else {
+			u.appendChanges(name, unit)
+		}
 	}
 	u.emitReadings()
-	return false
 }
 
 func firstArg[T any](body []any) (v T, ok bool) {
@@ -199,117 +246,6 @@ func firstArg[T any](body []any) (v T, ok bool) {
 	}
 	v, ok = body[0].(T)
 	return v, ok
-}
-
-// unitRow is one row of ListUnits.
-type unitRow struct {
-	Name, Description, Load, Active, Sub, Following string
-	Path                                            dbus.ObjectPath
-	Job                                             uint32
-	JobType                                         string
-	JobPath                                         dbus.ObjectPath
-}
-
-// listUnits fetches all units from systemd and reports what has changed. It first applies the D-Bus signals that are older
-// than the reply. Otherwise one failure could be counted twice: from the list, and again from its signal.
-func (u *unitWatchState) listUnits(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
-	defer cancel()
-	var rows []unitRow
-	call := u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"ListUnits", 0)
-	if err := call.Store(&rows); err != nil {
-		return fmt.Errorf("list units: %w", err)
-	}
-
-	laterSignals, err := u.applySignalsBefore(call.ResponseSequence)
-	if err != nil {
-		return err
-	}
-
-	at := u.cfg.Now()
-	u.table.beginListing()
-	u.readings = u.readings[:0]
-	for _, row := range rows {
-		// Skip units that other units refer to, but that do not exist.
-		if row.Load == "not-found" && row.Active == "inactive" {
-			continue
-		}
-		u.readings = u.table.updateUnit(row.Name, row.Active, row.Sub, at, u.readings)
-	}
-
-	u.aliases = map[string][]string{}
-	for _, name := range u.currentNames() {
-		u.lookUpNamedUnit(ctx, name, at)
-	}
-
-	u.readings = u.table.removeUnlistedUnits(at, u.readings)
-	u.emitReadings()
-	for _, s := range laterSignals {
-		u.handleSignal(s)
-	}
-	return nil
-}
-
-// lookUpNamedUnit reports whether a unit that a rule names is in use. The unit may be missing from the listing because it is
-// an alias, or is not loaded; then its state is reported too.
-func (u *unitWatchState) lookUpNamedUnit(ctx context.Context, name string, at reflexes.Uptime) {
-	if u.table.isUnlisted(name) {
-		if loaded := u.resolveUnitAlias(ctx, name); loaded != name && !u.table.isUnlisted(loaded) {
-			u.aliases[loaded] = append(u.aliases[loaded], name)
-			active, sub := u.table.state(loaded)
-			u.readings = u.table.updateUnit(name, active, sub, at, u.readings)
-		}
-	}
-
-	isLoaded := !u.table.isUnlisted(name)
-	inUse := isLoaded && u.table.units[name].active != "inactive"
-	if !inUse {
-		fileState := u.fileState(ctx, name)
-		if !isLoaded && fileState != "" {
-			u.readings = u.table.updateUnit(name, "inactive", "dead", at, u.readings)
-		}
-		switch fileState {
-		case "":
-			inUse = isLoaded // a unit without a file, such as a mount
-		case "masked", "masked-runtime":
-		case "disabled":
-			inUse = u.table.hasRun(name) || isLoaded && u.hasRunSinceBoot(ctx, name)
-		default:
-			inUse = true
-		}
-	}
-	u.readings = u.table.setInUse(name, inUse, at, u.readings)
-}
-
-// hasRunSinceBoot reports whether systemd remembers a start of the unit. It forgets a disabled unit that has ended well.
-func (u *unitWatchState) hasRunSinceBoot(ctx context.Context, name string) bool {
-	var path dbus.ObjectPath
-	if u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path) != nil {
-		return false
-	}
-	var startedAt uint64
-	call := u.conn.Object(pid1.Name, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, pid1.Unit, "InactiveExitTimestampMonotonic")
-	return call.Store(&startedAt) == nil && startedAt > 0
-}
-
-// resolveUnitAlias resolves an alias to the primary name of the loaded unit, which is the only name that systemd's ListUnits
-// returns. If no such unit is loaded, it returns its argument.
-func (u *unitWatchState) resolveUnitAlias(ctx context.Context, name string) string {
-	var path dbus.ObjectPath
-	if err := u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path); err != nil {
-		return name
-	}
-	if loaded, ok := unitName(string(path)); ok {
-		return loaded
-	}
-	return name
-}
-
-// fileState returns the state of a unit's file, such as "enabled", or "" if the unit is not installed. It avoids loading the
-// unit, because systemd would unload it again at once and signal that.
-func (u *unitWatchState) fileState(ctx context.Context, name string) (state string) {
-	_ = u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Store(&state)
-	return state
 }
 
 // applySignalsBefore applies the queued D-Bus signals that systemd sent before the reply with the given sequence number, and
@@ -330,8 +266,27 @@ func (u *unitWatchState) applySignalsBefore(replySeq dbus.Sequence) (remaining [
 	return nil, errConnectionDropped
 }
 
+// reportUptimes renews the uptimes that are read.
+func (u *unitWatchState) reportUptimes() {
+	for name, unit := range u.table.units {
+		if !unit.unconfirmed && u.needs.uptime(name) {
+			u.appendChanges(name, unit)
+		}
+	}
+	u.emitReadings()
+}
+
+// appendChanges queues the readings of a unit that have changed.
+func (u *unitWatchState) appendChanges(name string, unit *unitState) {
+	var monotonic unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) // cannot fail for this clock
+	values := unit.values(u.needs.use(name), u.needs.uptime(name), time.Duration(monotonic.Nano()))
+	u.readings = unit.appendChanges(u.readings, name, values, u.cfg.Now())
+}
+
 func (u *unitWatchState) emitReadings() {
 	if len(u.readings) > 0 {
 		u.emit(u.readings)
 	}
+	u.readings = u.readings[:0]
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -147,21 +148,43 @@ func TestUnitsFailureIsCountedOnce(t *testing.T) {
 	e := listen(t, must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket})))
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
-	p.answer("ListUnits", []unitRow{row("web.service", "active")})
+	p.answer(listUnits, []unitRow{row("web.service", "active")})
 	e.waitFor(reflexes.UnitState, "web.service", is(reflexes.Text("active")))
 	p.signal(pid1.Manager, pid1.OfManager, "UnitRemoved", "old.service", pid1.Manager)
-	p.receive("ListUnits")
+	p.receive(listUnits)
 	p.changed("web_2eservice", "deactivating")
 	p.changed("web_2eservice", "failed")
 	p.reply([]unitRow{row("web.service", "failed")})
 	p.changed("web_2eservice", "activating")
-	p.changed("end_2eservice", "failed")
-	e.waitFor(reflexes.UnitFailures, "end.service", is(reflexes.Int(1)))
+	p.changed("end_2eservice", "active")
+	e.waitFor(reflexes.UnitState, "end.service", known)
 	if n, _ := last(e.all(), reflexes.UnitFailures, "web.service"); n != reflexes.Int(1) {
 		t.Errorf("it failed once: %v were counted", n)
 	}
 	if state, _ := last(e.all(), reflexes.UnitState, "web.service"); state != reflexes.Text("activating") {
 		t.Errorf("its state is %v", state)
+	}
+}
+
+func TestUnitsThatAShutdownStopsAreNotReported(t *testing.T) {
+	p := newFakePID1(t)
+	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
+	ended := make(chan error, 1)
+	go func() {
+		ended <- sense.Run(t.Context(), func(readings []reflexes.Reading) {
+			if state, ok := last(readings, reflexes.UnitState, "web.service"); ok && state != reflexes.Text("active") {
+				t.Errorf("the unit is %v", state)
+			}
+		})
+	}()
+	p.answer("Ping")
+	p.answer(listUnits, []unitRow{row("web.service", "active")})
+	p.changed("web_2eservice", "deactivating")
+	shutdown := row(shutdownTarget, "inactive")
+	shutdown.Job, shutdown.JobType = 7, "start"
+	p.answer(listUnits, []unitRow{row("web.service", "inactive"), shutdown})
+	if err := <-ended; !errors.Is(err, errShuttingDown) {
+		t.Error(err)
 	}
 }
 
@@ -174,11 +197,16 @@ func TestUnitsThatAreNotLoadedAreInactiveAndMissingOnesHaveNoState(t *testing.T)
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
-	p.answer("ListUnits", []unitRow{row("db.service", "active")})
-	p.refuse("GetUnit", "org.freedesktop.systemd1.NoSuchUnit")
-	p.refuse("GetUnitFileState", "org.freedesktop.DBus.Error.FileNotFound")
-	p.refuse("GetUnit", "org.freedesktop.systemd1.NoSuchUnit")
-	p.answer("GetUnitFileState", "enabled")
+	p.answer("LoadUnit", dbus.ObjectPath(unitPath+"ghost_2eservice"))
+	p.answer("LoadUnit", dbus.ObjectPath(unitPath+"web_2eservice"))
+	p.answer(listUnits, []unitRow{row("db.service", "active")})
+	for range 2 {
+		if p.receive("GetUnitFileState"); p.asked.Body[0] == "web.service" {
+			p.reply("enabled")
+		} else {
+			p.refuse("org.freedesktop.DBus.Error.FileNotFound")
+		}
+	}
 	e.waitFor(reflexes.UnitState, "web.service", is(reflexes.Text("inactive")))
 	if v, ok := last(e.all(), reflexes.UnitState, "ghost.service"); ok {
 		t.Errorf("a unit that is not there is %v", v)
@@ -194,8 +222,8 @@ func TestDisabledUnitIsInUseOnceItHasRun(t *testing.T) {
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
-	p.answer("ListUnits", []unitRow{})
-	p.refuse("GetUnit", "org.freedesktop.systemd1.NoSuchUnit")
+	p.answer("LoadUnit", dbus.ObjectPath(unitPath+"web_2eservice"))
+	p.answer(listUnits, []unitRow{})
 	p.answer("GetUnitFileState", "disabled")
 	e.waitFor(reflexes.UnitInUse, "web.service", is(reflexes.Bool(false)))
 
@@ -211,10 +239,12 @@ func TestUnitsCanBeNamedByTheirAliasInARule(t *testing.T) {
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
-	p.answer("ListUnits", []unitRow{row("mariadb.service", "active")})
-	p.answer("GetUnit", dbus.ObjectPath(unitPath+"mariadb_2eservice"))
+	p.answer("LoadUnit", dbus.ObjectPath(unitPath+"mariadb_2eservice"))
+	p.answer(listUnits, []unitRow{row("mariadb.service", "active")})
 	e.waitFor(reflexes.UnitState, "mysql.service", is(reflexes.Text("active")))
 	p.changed("mariadb_2eservice", "failed")
+	p.answer(listUnits, []unitRow{row("mariadb.service", "failed")})
+	p.answer("GetUnitFileState", "disabled")
 	e.waitFor(reflexes.UnitState, "mysql.service", is(reflexes.Text("failed")))
 	e.waitFor(reflexes.UnitFailures, "mysql.service", is(reflexes.Int(1)))
 }
@@ -286,6 +316,8 @@ func row(name, active string) unitRow {
 	return unitRow{Name: name, Load: "loaded", Active: active, Sub: active, Path: "/", JobPath: "/"}
 }
 
+const listUnits = "ListUnitsByPatterns"
+
 // fakePID1 sends the test's messages to the client that connects.
 type fakePID1 struct {
 	t      *testing.T
@@ -351,10 +383,9 @@ func (p *fakePID1) reply(body ...any) {
 	p.send(dbus.TypeMethodReply, map[dbus.HeaderField]any{dbus.FieldReplySerial: p.asked.Serial()}, body)
 }
 
-// refuse answers a call with an error.
-func (p *fakePID1) refuse(method, name string) {
+// refuse answers the last call with an error.
+func (p *fakePID1) refuse(name string) {
 	p.t.Helper()
-	p.receive(method)
 	p.send(dbus.TypeError, map[dbus.HeaderField]any{dbus.FieldReplySerial: p.asked.Serial(), dbus.FieldErrorName: name}, nil)
 }
 

@@ -1,81 +1,102 @@
 package senses
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-func TestUnitTableTracksStatesAndFailures(t *testing.T) {
-	table := newUnitTable()
-	facts := table.updateUnit("web.service", "failed", "failed", 1, nil)
-	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(0) || len(facts) != 3 {
-		t.Errorf("found failed, nobody saw it fail: %v", facts)
-	}
-	facts = table.updateUnit("web.service", "activating", "auto-restart", 2, nil)
-	facts = table.updateUnit("web.service", "active", "running", 3, facts)
-	facts = table.updateUnit("web.service", "active", "running", 3, facts)
-	if len(facts) != 4 {
-		t.Errorf("up again: %v", facts)
-	}
-	facts = table.updateUnit("web.service", "failed", "failed", 4, nil)
-	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(1) || len(facts) != 3 {
-		t.Errorf("failed: %v", facts)
-	}
-	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service", "ganglion.hook-1a2b3c4d.service"} {
-		if facts = table.updateUnit(name, "active", "running", 4, nil); len(facts) != 0 {
-			t.Errorf("%s: %v", name, facts)
+// playUnit applies steps such as "signal failed failed job" or "list inactive dead start" to a running unit. It returns the
+// states that rules saw, and then the counts of failures and automatic restarts.
+func playUnit(steps string) string {
+	u := &unitState{}
+	u.applySignal(unitStatus{active: "active", sub: "running"}, 1, true)
+	var seen []string
+	for step := range strings.SplitSeq(steps, ", ") {
+		words := append(strings.Fields(step), "")
+		status, before := unitStatus{words[1], words[2], words[3] != ""}, u.active
+		if words[0] == "signal" {
+			u.applySignal(status, 1, true)
+		} else {
+			u.applyListing(unitListing{unitStatus: status, load: "loaded", startQueued: words[3] == "start"}, true)
+		}
+		if u.active != before {
+			seen = append(seen, u.active)
 		}
 	}
-	table.updateUnit("b.service", "active", "running", 4, nil)
+	return fmt.Sprint(seen, u.failures, u.autoRestarts)
+}
 
-	// The connection was lost; meanwhile b failed and web went away.
-	table.markAllUnitsDirty()
-	table.beginListing()
-	facts = table.updateUnit("b.service", "failed", "failed", 5, nil)
-	facts = table.removeUnlistedUnits(5, facts)
-	if v, _ := last(facts, reflexes.UnitFailures, "b.service"); v != reflexes.Int(1) {
-		t.Errorf("a lost edge: %v", facts)
-	}
-	if v, ok := last(facts, reflexes.UnitState, "web.service"); !ok || v.Known() {
-		t.Errorf("gone: %v", facts)
-	}
-	if facts = table.updateUnit("b.service", "inactive", "", 6, nil); len(facts) != 1 {
-		t.Errorf("only the state was said: %v", facts)
-	}
-	facts = table.updateUnit("new.service", "failed", "failed", 7, nil)
-	if v, _ := last(facts, reflexes.UnitFailures, "new.service"); v != reflexes.Int(1) {
-		t.Errorf("one that nobody had seen before it failed: %v", facts)
+func TestUnitShowsOnlyStatesThatLast(t *testing.T) {
+	for name, c := range map[string]struct{ steps, want string }{
+		"a crash": {"signal failed failed, list failed failed, list failed failed", "[failed] 1 0"},
+		"a crash that systemd 254 repairs": {
+			"signal failed failed-before-auto-restart, signal activating auto-restart, signal active running", "[activating active] 0 1",
+		},
+		"a crash that systemd 243 repairs": {
+			"signal failed failed, signal activating auto-restart, signal inactive dead job, signal active running", "[activating active] 0 1",
+		},
+		"a listing overtakes a signal":     {"signal failed failed, list activating auto-restart, signal activating auto-restart", "[activating] 0 1"},
+		"an exit that systemd repairs":     {"signal inactive dead-before-auto-restart, signal activating auto-restart", "[activating] 0 0"},
+		"the start limit":                  {"signal failed failed, signal activating auto-restart, signal failed failed job, list failed failed", "[activating failed] 1 1"},
+		"a restart":                        {"signal deactivating stop job, signal inactive dead job, signal active running", "[] 0 0"},
+		"a restart with an unclean stop":   {"signal failed failed job, list failed failed start, signal active running", "[activating active] 0 0"},
+		"a crash, and a start at once":     {"signal failed failed, signal active running", "[] 1 0"},
+		"a stop":                           {"signal inactive dead job, list inactive dead stop", "[inactive] 0 0"},
+		"a start that waits, and is ended": {"list failed failed, list failed failed start, list failed failed", "[failed activating failed] 1 0"},
+	} {
+		if got := playUnit(c.steps); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
 	}
 }
 
-// TestUnitFailuresAreNotCountedWhileNoRuleWatchesUnits: failures while no rule read the sense are not counted.
-func TestUnitFailuresAreNotCountedWhileNoRuleWatchesUnits(t *testing.T) {
+func TestUnitFoundFailedCountsOnlyIfItFailedWhileRulesWatched(t *testing.T) {
 	table := newUnitTable()
-	list := func(at reflexes.Uptime, units ...string) []reflexes.Reading {
-		table.markAllUnitsDirty()
-		table.beginListing()
-		var facts []reflexes.Reading
-		for _, name := range units {
-			facts = table.updateUnit(name, "failed", "failed", at, facts)
+	failed := unitListing{unitStatus: unitStatus{active: "failed", sub: "failed"}, load: "loaded"}
+	running := unitListing{unitStatus: unitStatus{active: "active", sub: "running"}, load: "loaded"}
+	expect := func(when, name string, l unitListing, want int64) {
+		t.Helper()
+		u := table.track(name)
+		if u.applyListing(l, table.listed); u.failures != want {
+			t.Errorf("%s: %d failures, want %d", when, u.failures, want)
 		}
-		return table.removeUnlistedUnits(at, facts)
 	}
-	list(1)
-	table.updateUnit("web.service", "active", "running", 2, nil)
-	table.updateUnit("web.service", "failed", "failed", 3, nil)
-	table.updateUnit("web.service", "active", "running", 4, nil)
+	expect("in the first listing", "web.service", failed, 0)
+	expect("up again", "web.service", running, 0)
+	table.listed = true
+	expect("a unit that appears as failed", "new.service", failed, 1)
+
+	table.markAllUnitsDirty()
+	expect("after a lost connection", "web.service", failed, 1)
+	table.setAlias("www.service", "web.service")
+	expect("under a new alias", "www.service", failed, 0)
+
+	expect("up again", "web.service", running, 1)
 	table.reset()
-	facts := list(5, "web.service", "new.service")
-	web, _ := last(facts, reflexes.UnitFailures, "web.service")
-	other, _ := last(facts, reflexes.UnitFailures, "new.service")
-	if web != reflexes.Int(1) || other != reflexes.Int(0) {
-		t.Errorf("%v", facts)
+	expect("after a time without rules", "web.service", failed, 1)
+
+	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service", "ganglion.hook-1a2b3c4d.service"} {
+		if table.track(name) != nil {
+			t.Errorf("%s is tracked", name)
+		}
 	}
-	table.updateUnit("web.service", "active", "running", 6, nil)
-	facts = table.updateUnit("web.service", "failed", "failed", 7, nil)
-	if n, _ := last(facts, reflexes.UnitFailures, "web.service"); n != reflexes.Int(2) {
-		t.Errorf("it fails once more: %v", facts)
+}
+
+func TestUnitWithAValueThatIsNotKnownHasNoStateAndIsNotInUse(t *testing.T) {
+	for _, u := range []unitState{
+		{load: "loaded", active: "hibernating", hasRun: true},
+		{load: "borrowed", active: "failed", hasRun: true, setup: &unitSetup{fileState: "enabled"}},
+		{load: "loaded", active: "failed", hasRun: true, setup: &unitSetup{fileState: "bad"}},
+		{active: "inactive", setup: &unitSetup{fileState: "suspended"}},
+	} {
+		readings := u.appendChanges(nil, "a.service", u.values(true, true, 0), 0)
+		_, hasState := last(readings, reflexes.UnitState, "a.service")
+		if inUse, _ := last(readings, reflexes.UnitInUse, "a.service"); hasState || inUse != reflexes.Bool(false) {
+			t.Errorf("%+v: %v", u, readings)
+		}
 	}
 }
 

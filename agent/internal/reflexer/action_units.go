@@ -3,6 +3,7 @@ package reflexer
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,7 +31,7 @@ func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string, byRu
 	}
 
 	op := do.Op
-	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
+	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") && !strings.HasSuffix(unit, "*") {
 		return fmt.Errorf("%s %s: only a service has processes of its own", op, unit)
 	}
 	if err := systemd.Available(); err != nil {
@@ -39,8 +40,30 @@ func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string, byRu
 	return nil
 }
 
+// checkStepAllowed returns why this host cannot perform a step at all. For a pattern it is enough that the host allows one
+// unit that matches; each action is checked again for its own unit.
 func (u *systemdUnitActions) checkStepAllowed(r *reflexes.Rule, step *reflexes.Rung) error {
-	return u.checkUnitAction(step.Do, r.SystemdUnitOfStep(step), r.LocalRepair)
+	unit := r.SystemdUnitOfStep(step)
+	if strings.Contains(unit, "*") {
+		for _, listed := range slices.Concat(u.consents.repairs, u.consents.units) {
+			if r.AppliesTo(unitTarget(listed)) && u.checkUnitAction(step.Do, listed, r.LocalRepair) == nil {
+				return nil
+			}
+		}
+	}
+	return u.checkUnitAction(step.Do, unit, r.LocalRepair)
+}
+
+// checkActions returns why this host refuses one of a step's actions on systemd units, or nil.
+func (u *systemdUnitActions) checkActions(actions []reflexes.StepAction, byRule bool) error {
+	for _, a := range actions {
+		if a.On.Scope == reflexes.ScopeUnit && a.Do.CanActOnUnit() {
+			if err := u.checkUnitAction(a.Do, a.On.Name, byRule); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (u *systemdUnitActions) checkThrottleSupported(r *reflexes.Rule, step *reflexes.Rung) error {
@@ -50,13 +73,9 @@ func (u *systemdUnitActions) checkThrottleSupported(r *reflexes.Rule, step *refl
 	return checkThrottle(step.Do, systemd.CanThrottle) // units always use systemd, whichever driver runs the copies
 }
 
-// withAuthorization adds authorization to an action on a systemd unit. This host's configuration must allow the action. The leader
-// must agree too, unless the action is a local repair.
+// withAuthorization makes an action on a systemd unit ask the leader first, unless the action is a local repair.
 func (u *systemdUnitActions) withAuthorization(do func(context.Context, ApprovedAction) error) func(context.Context, ApprovedAction) (string, error) {
 	return func(ctx context.Context, o ApprovedAction) (string, error) {
-		if err := u.checkUnitAction(o.Do, o.On.Name, o.LocalRepair); err != nil {
-			return "", err
-		}
 		if err := u.requests.permitActionOnThisHost(ctx, o); err != nil {
 			return "", err
 		}

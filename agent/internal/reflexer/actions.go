@@ -64,6 +64,7 @@ type actionRunner struct {
 	gate     *massFailureGate
 	budget   *disruptionBudget
 	claims   *addressClaims
+	units    *systemdUnitActions
 
 	incidents *peerIncidents
 	router    *mesh.Router
@@ -154,6 +155,11 @@ func (ar *actionRunner) perform(ctx context.Context, o ApprovedAction) (output s
 		if why := ar.stages.whyNotInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
 			return "", actionSkippedError{fmt.Errorf("it is not in force on this host any more (%s)", why)}
 		}
+	}
+
+	// A host may allow only some of the units that a pattern matches. The others must not spend the rule's limit.
+	if err := ar.units.checkActions(append([]reflexes.StepAction{{Do: o.Do, On: o.On}}, o.Sequence...), o.LocalRepair); err != nil {
+		return "", actionSkippedError{err}
 	}
 
 	performStep := ar.performOne

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -110,7 +111,8 @@ func (c consents) checkUnit(do intent.Action, unit string, byRule bool) error {
 	if named {
 		key = "local_repairs"
 	}
-	return fmt.Errorf("this host does not let reflexes %s %s: it is not in %s; %s", do.Op, unit, key, c.adviceFor(key, fmt.Sprintf("[%q]", unit)))
+	example := strings.ReplaceAll(unit, "*", "NAME") // the settings take no patterns
+	return fmt.Errorf("this host does not let reflexes %s %s: it is not in %s; %s", do.Op, unit, key, c.adviceFor(key, fmt.Sprintf("[%q]", example)))
 }
 
 // adviceFor says how to give a rule the consent that a setting of the host does not give.

@@ -258,7 +258,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	r.actions = &actionRunner{
 		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(),
 		requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate, incidents: r.incidents,
-		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
+		budget: budget, claims: r.claims, units: onUnits, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil
 }

@@ -78,6 +78,11 @@ func (r *Runtime) tryRule(ctx context.Context, rule *reflexes.Rule, readings []r
 				target.Verdict, target.Why = api.VerdictNotHere, why.String()
 			}
 		}
+		if verdict == api.VerdictActs || verdict == api.VerdictFrozen {
+			if err := r.actions.units.checkActions(rule.Rungs[0].Actions(state.Target), rule.LocalRepair); err != nil {
+				target.Verdict, target.Why = api.VerdictUnable, err.Error()
+			}
+		}
 		trial.Targets = append(trial.Targets, target)
 	}
 	return trial, answered

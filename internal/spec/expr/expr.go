@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/containers"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -61,6 +63,23 @@ func CheckSyntax(src string) error {
 	}
 	_, err = parseCondition(env, src)
 	return err
+}
+
+// ReadsVariable reports whether a condition of a reflex reads the named variable. A condition that does not parse reads none.
+func ReadsVariable(src, name string) (reads bool) {
+	env, err := cel.NewCustomEnv(limitOptions()...)
+	if err != nil {
+		return false
+	}
+	parsed, err := parseCondition(env, src)
+	if err != nil {
+		return false
+	}
+	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		qualified, _ := containers.ToQualifiedName(e)
+		reads = reads || qualified == name
+	}))
+	return reads
 }
 
 // limitOptions returns the cel options that keep parsing cheap for any input. Without macros there are no loops, so the

@@ -122,6 +122,9 @@ func verdictText(rule api.TrialRule, t api.TargetTrial) string {
 	case api.VerdictObserves:
 		return "would report " + t.Action + ", because it only observes"
 	case api.VerdictUnable:
+		if t.Why != "" {
+			return "the condition holds, but the rule cannot act: " + t.Why
+		}
 		return "the condition holds, but the rule cannot act"
 	case api.VerdictNotHere:
 		return "would not act: " + t.Why
