@@ -10,7 +10,7 @@ type Reflex struct {
 	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
 	Act      []Action `json:"act"`                         // the actions, as steps that are tried in order; required
 	Cooldown Duration `json:"cooldown,omitempty"`          // minimum time between two actions on one target; default 1m, or none for a rule that fires on a single event
-	Limit    string   `json:"limit,omitempty"`             // Limit is the rate limit of the rule's actions on one host. Default "5/10m". The default is higher for rules that only report, or that restart exited copies.
+	Limit    string   `json:"limit,omitempty"`             // Limit is the rate limit of the rule's actions on one host. Default "5/10m". The default is higher for rules that only report, or that restart exited copies. A successful run or emit on a single event has no default limit.
 	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
