@@ -44,6 +44,7 @@ type reactionPace struct {
 type reactionState struct {
 	lastRunAt   Uptime // when the last reaction began
 	hasNewEvent bool   // an event has triggered the rule since its last command began
+	awaitsStage bool   // an event has come before the rule was in force here, and no earlier version has handled it
 	failures    int    // failed commands in a row
 	retryAt     Uptime // end of the back-off after those failures
 	loop        loopDetector

@@ -336,3 +336,22 @@ func TestSteadyReactionsCountAsHelpedForOtherHosts(t *testing.T) {
 		t.Errorf("the host waits for a turn again: %+v", h.runs)
 	}
 }
+
+func TestNewRuleReactsToAnEarlierEventWhenItsStageArrives(t *testing.T) {
+	for hasEarlierVersion, wantRuns := range map[bool]int{false: 1, true: 0} {
+		h := newReactingHost(t, eventRule("deploy", deployAction, ""))
+		rule := h.e.rules.list[0].rule
+		h.e.SetRules(h.now, []*Rule{rule.WithRolloutState(RuleRolloutState{ID: 7, Why: "stage 1 of 3", Whole: hasEarlierVersion})})
+		for n := range 20 {
+			h.eventAfter(time.Duration(n)*time.Second, "deploy")
+		}
+		if h.pass(4 * time.Minute); len(h.runs) != 0 {
+			t.Fatalf("runs before the stage: %+v", h.runs)
+		}
+
+		h.e.SetRules(h.now, []*Rule{rule.WithRolloutState(RuleRolloutState{ID: 7})})
+		if h.pass(time.Minute); len(h.runs) != wantRuns {
+			t.Errorf("with an earlier version: %t; runs %+v", hasEarlierVersion, h.runs)
+		}
+	}
+}

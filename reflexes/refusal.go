@@ -86,6 +86,7 @@ func (m *stateMachine) recordDryRun(now Uptime, inst *ruleInstance, r Reason) {
 	}
 	if r == ReasonStaged {
 		o.Detail = inst.refusalDetail
+		inst.reaction.awaitsStage = inst.currentStep().isReaction && !inst.shared.rollout.Whole
 	}
 	if run := (dryRun{o.Action, o.Detail, r}); run != inst.lastDryRun || len(inst.rule.edgeCounters) > 0 {
 		inst.lastDryRun = run // a level-triggered rule emits once per incident

@@ -38,7 +38,7 @@ func (r *Rule) RolloutState() RuleRolloutState { return r.rollout }
 
 // updateStage records the progress of a rule's staged rollout. Until the rollout reaches this host, the rule only
 // simulates its actions. Once it may really act, its state and its rate limit are reset, so that the simulated actions do
-// not count.
+// not count. A reaction that was only simulated then runs.
 func (e *Engine) updateStage(now Uptime, s *ruleState, next RuleRolloutState) {
 	cameIntoForce := s.rollout.Why != "" && next.Why == ""
 	if s.rollout != next {
@@ -55,7 +55,11 @@ func (e *Engine) updateStage(now Uptime, s *ruleState, next RuleRolloutState) {
 	s.spent = rateWindow{}
 	for _, inst := range e.rules.instances {
 		if inst.shared == s && inst.state != StateActing {
-			e.machine.reset(now, inst)
+			missedEvent := inst.reaction.awaitsStage
+			if e.machine.reset(now, inst); missedEvent {
+				inst.pendingEdges = 1
+				e.machine.beginIncident(now, inst)
+			}
 		}
 	}
 }

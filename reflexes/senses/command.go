@@ -137,10 +137,12 @@ const (
 	statusNotFound      = 127
 )
 
-// shellComplaint matches the lines with which dash and bash report a program that is missing, or a file that they may not use.
-var shellComplaint = lazyregexp.New(`(?m)^\S+: (?:(?:line )?\d+: .+: (?:not found|Permission denied)|.+: command not found)$`)
+// couldNotAsk matches the lines with which dash and bash report a program that is missing, or a file that they may not use.
+// It also matches those with which systemctl and its relatives report that they have not reached systemd.
+var couldNotAsk = lazyregexp.New(`(?m)^(?:\S+: (?:(?:line )?\d+: .+: (?:not found|Permission denied)|.+: command not found)` +
+	`|Failed to (?:connect to (?:system scope )?bus|retrieve unit state)\b.*)$`)
 
-// whyNotExecuted returns why a failed command could not execute one of its programs, or "" if it could. The status does
+// whyNotExecuted returns why a failed command could not execute one of its programs or reach systemd, or "" if it could. The status does
 // not always show that: a pipeline has the status of its last program.
 func (r CommandResult) whyNotExecuted() string {
 	switch {
@@ -149,7 +151,7 @@ func (r CommandResult) whyNotExecuted() string {
 	case r.Status == statusNotExecutable || r.Status == statusNotFound:
 		return cmp.Or(lastLine(string(r.Stderr)), fmt.Sprintf("it ended with status %d, so a program could not be executed", r.Status))
 	}
-	return string(shellComplaint().Find(r.Stderr))
+	return string(couldNotAsk().Find(r.Stderr))
 }
 
 // errorValue returns the value of sense.error for a message.

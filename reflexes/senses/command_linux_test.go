@@ -146,6 +146,20 @@ func TestProgramThatAShellCannotExecuteIsNoFailure(t *testing.T) {
 	}
 }
 
+func TestSystemctlThatCannotReachSystemdGivesNoAnswer(t *testing.T) {
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: says("")}))
+	for stderr, want := range map[string]reflexes.Value{
+		"Failed to connect to bus: No such file or directory\n":                                  {},
+		"Failed to connect to system scope bus via local transport: No such file or directory\n": {},
+		"Failed to retrieve unit state: Transport endpoint is not connected\n":                   {},
+		"curl: (7) Failed to connect to bus port 80 after 0 ms\n":                                reflexes.Bool(false),
+	} {
+		if ok, _ := last(c.readingsFromResult(CommandResult{Exited: true, Status: 1, Stderr: []byte(stderr)}), reflexes.SenseOK, "x"); ok != want {
+			t.Errorf("after %q, ok is %v, want %v", stderr, ok, want)
+		}
+	}
+}
+
 func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Execute: says("")}))
 	long := strings.Repeat("ä", 500)
