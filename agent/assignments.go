@@ -43,6 +43,7 @@ func (s *assignmentStore) restore() error {
 	if stored.MeshID != s.self.MeshID() {
 		return nil // no assignments are stored, or they belong to another mesh
 	}
+	stored.HostAssignments = stored.RevealNewerRules()
 	stored.Kept = stored.Kept.withAssignedCopies(stored.Assignments) // older agents did not store the list of copy directories
 	s.setCurrent(stored)
 	return nil
@@ -77,7 +78,9 @@ func (s *assignmentStore) stored() storedAssignments {
 // assignments older than those it has acted on. The caller holds mu.
 func (s *assignmentStore) save(stored storedAssignments) error {
 	stored.Kept = stored.Kept.withAssignedCopies(stored.Assignments)
-	if err := s.store.save(fileAssignments, stored); err != nil {
+	onDisk := stored
+	onDisk.HostAssignments = stored.HideNewerRules() // the host may go back to the last release
+	if err := s.store.save(fileAssignments, onDisk); err != nil {
 		return err
 	}
 	s.setCurrent(stored)

@@ -171,7 +171,7 @@ func (w *assignmentWatch) readFromVoters(ctx context.Context, q url.Values) (sta
 	if answer == nil { // nothing has changed
 		return cur, nil
 	}
-	return *answer, nil
+	return answer.RevealNewerRules(), nil
 }
 
 // accept stores and applies the given assignments if they are newer than the current ones.
@@ -190,7 +190,8 @@ func (w *assignmentWatch) accept(assigned state.HostAssignments) error {
 		return api.Errorf(api.CodeRejected, "accept assignments: (%d, %d, %d) is older than (%d, %d, %d)",
 			assigned.Era, assigned.Term, assigned.Index, cur.Era, cur.Term, cur.Index)
 	}
-	same := assigned.Era == cur.Era && assigned.Index == cur.Index
+	// An agent of the last release has stored the same version without the rules that it does not know.
+	same := assigned.Era == cur.Era && assigned.Index == cur.Index && assigned.CountRulesAndSenses() == cur.CountRulesAndSenses()
 	if same && assigned.Term == cur.Term {
 		return nil
 	}

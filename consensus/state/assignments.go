@@ -66,6 +66,8 @@ type HostAssignments struct {
 	// Stages says which version of a reflex rule this host must use while the rule is rolled out in stages. It is sorted by
 	// rule name.
 	Stages []RuleStage `json:"stages,omitempty"`
+	// NewerRules is set only on the wire and on disk; see HideNewerRules.
+	NewerRules *NewerRules `json:"newer_rules,omitempty"`
 
 	Secrets []SecretRef `json:"secrets,omitempty"` // secret values that the host must fetch for Assignments and Targets, sorted
 

@@ -96,7 +96,7 @@ func (ctl *Control) getAssignments(ctx context.Context, tx *transaction, q Assig
 
 	if q.Confirm {
 		assigned, err := ctl.raft.LinearizableAssignments(ctx, host)
-		return &assigned, err
+		return new(assigned.HideNewerRules()), err
 	}
 
 	node := ctl.raft.Node()
@@ -113,7 +113,7 @@ func (ctl *Control) getAssignments(ctx context.Context, tx *transaction, q Assig
 		q.Term != nil && *q.Term == assigned.Term {
 		return nil, nil
 	}
-	return &assigned, err
+	return new(assigned.HideNewerRules()), err
 }
 
 // startOrStopRaft starts or stops this host's Raft server at the leader's request.

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
@@ -80,12 +81,7 @@ func (ctl *Control) tryLocalReflexes(ctx context.Context, _ *transaction, req pe
 
 func (ctl *Control) tryOnAllHosts(ctx context.Context, state *state.State, trial api.TrialRequest, newCommands bool, senseTimeout time.Duration) api.Trial {
 	req := peerapi.HostTrialRequest{TrialRequest: trial, NewCommands: newCommands, SenseTimeoutMS: senseTimeout.Milliseconds()}
-	req.Senses = slices.Clone(req.Senses)
-	for _, stored := range state.Senses() {
-		if !slices.ContainsFunc(trial.Senses, func(s intent.Sense) bool { return s.Name == stored.Spec.Name }) {
-			req.Senses = append(req.Senses, stored.Spec)
-		}
-	}
+	req.Senses = withStoredSenses(state, trial.Senses)
 
 	ctx, cancel := context.WithTimeout(ctx, senseTimeout+trialAnswerTime)
 	defer cancel()
@@ -93,7 +89,9 @@ func (ctl *Control) tryOnAllHosts(ctx context.Context, state *state.State, trial
 		if m.Name == ctl.self.Name {
 			return ctl.cfg.Reflexes.Try(ctx, req)
 		}
-		err = ctl.connections.ClientForMember(m).Post(ctx, "/v1/local/reflexes/try", nil, req, &answer)
+		known, withheld := splitTrialByLevel(req, mesh.LevelOf(m))
+		err = ctl.connections.ClientForMember(m).Post(ctx, "/v1/local/reflexes/try", nil, known, &answer)
+		answer.Rules = append(answer.Rules, withheld...)
 		return answer, err
 	})
 
@@ -106,6 +104,17 @@ func (ctl *Control) tryOnAllHosts(ctx context.Context, state *state.State, trial
 		}
 	}
 	return result
+}
+
+// withStoredSenses returns the declared senses, and the stored ones that they do not replace.
+func withStoredSenses(st *state.State, declared []intent.Sense) []intent.Sense {
+	all := slices.Clone(declared)
+	for _, stored := range st.Senses() {
+		if !slices.ContainsFunc(declared, func(s intent.Sense) bool { return s.Name == stored.Spec.Name }) {
+			all = append(all, stored.Spec)
+		}
+	}
+	return all
 }
 
 // trialWarnings tries the new and changed rules of a plan, without running new commands. It warns of those that would act at

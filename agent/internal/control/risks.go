@@ -27,7 +27,9 @@ func risksOf(
 		}
 	}
 
-	settings := append(hostWarnings(caller, intents, a.withNewHostSettings, obs), repairWarnings(intents, st, obs)...)
+	settings := slices.Concat(
+		hostWarnings(caller, intents, a.withNewHostSettings, obs), repairWarnings(intents, st, obs), olderAgentWarnings(intents, st, obs),
+	)
 	if a.adminOnlyErr != nil {
 		settings = append(settings, a.adminOnlyErr.Error())
 	}
