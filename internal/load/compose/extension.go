@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
-// readProjectExtension converts the project-level x-ganglion keys: backup_target, notify, reflex, host and ingress. Names
-// under the first three are prefixed with the project's name, so that one file can serve several projects.
+// readProjectExtension converts the project-level x-ganglion keys: backup_target, notify, sense, reflex, host and ingress.
+// Names under the first four are prefixed with the project's name, so that one file can serve several projects.
 func (p *project) readProjectExtension() {
 	extension := p.model.Root.Get(model.Extension)
 	for _, n := range extension.Get("backup_target").All() {
@@ -27,6 +27,14 @@ func (p *project) readProjectExtension() {
 			hook.Name = p.withProjectPrefix(n.Key)
 			p.otherIntents.Notifies = append(p.otherIntents.Notifies, hook)
 			p.failIf(n, hook.Validate())
+		}
+	}
+
+	for _, n := range extension.Get("sense").All() {
+		if sense := (intent.Sense{}); decodeBlock(p, n, &sense) {
+			sense.Name = p.withProjectPrefix(n.Key)
+			p.otherIntents.Senses = append(p.otherIntents.Senses, sense)
+			p.failIf(n, sense.Validate())
 		}
 	}
 
@@ -56,18 +64,32 @@ func (p *project) readProjectExtension() {
 var actionsOnApps = []string{"restart", "stop", "signal", "throttle", "evict"}
 
 // readReflex decodes one automation rule from x-ganglion.reflex. Service names in its scope and actions are translated to
-// app names.
+// app names, and the names of the project's senses to those in the mesh.
 func (p *project) readReflex(n *model.Node) (rule intent.Reflex, ok bool) {
 	rule.Name, ok = n.Key, decodeBlock(p, n, &rule)
 	if name, isCopy := strings.CutPrefix(rule.Scope, "copy:"); isCopy && p.serviceByName[name] != nil {
 		rule.Scope = "copy:" + p.serviceByName[name].app.Name
 	}
+	if name, isSense := strings.CutPrefix(rule.Scope, "sense:"); isSense {
+		rule.Scope = "sense:" + p.senseNameInMesh(name)
+	}
+	rule.When, rule.Clear = expr.RenameSenses(rule.When, p.senseNameInMesh), expr.RenameSenses(rule.Clear, p.senseNameInMesh)
+
 	for i, action := range rule.Act {
 		if s := p.serviceByName[action.Target]; s != nil && slices.Contains(actionsOnApps, action.Op) {
 			rule.Act[i].Target = s.app.Name
 		}
 	}
 	return rule, ok
+}
+
+// senseNameInMesh returns the mesh's name for a sense of the project. Any other name means a sense of the mesh.
+func (p *project) senseNameInMesh(name string) string {
+	prefixed := p.withProjectPrefix(name)
+	if slices.ContainsFunc(p.otherIntents.Senses, func(s intent.Sense) bool { return s.Name == prefixed }) {
+		return prefixed
+	}
+	return name
 }
 
 // readReflexes declares x-ganglion.reflex of a service.

@@ -36,6 +36,14 @@ func NamedSenses(src string) []string {
 	return slices.Compact(names)
 }
 
+// RenameSenses returns the condition with a new name for each sense that it reads by name.
+func RenameSenses(src string, rename func(sense string) string) string {
+	for _, span := range slices.Backward(senseNameSpans(src)) {
+		src = src[:span[0]] + rename(src[span[0]:span[1]]) + src[span[1]:]
+	}
+	return src
+}
+
 // senseNameSpans returns where the names of senses begin and end in a condition.
 func senseNameSpans(src string) (spans [][2]int) {
 	for _, match := range namedSenseOrText().FindAllStringSubmatchIndex(src, -1) {

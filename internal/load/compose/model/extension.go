@@ -42,6 +42,7 @@ func newExtensionSchemas() extensionSchemas {
 	project, service := app(), app()
 	project["backup_target"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.BackupTarget]()))
 	project["notify"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Notify]()))
+	project["sense"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Sense]()))
 	project["host"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Host]()))
 	project["ingress"] = schemaOfHCLBlock(reflect.TypeFor[intent.Ingress]())
 	project["reflex"], service["reflex"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]())),
@@ -65,6 +66,7 @@ func newExtensionSchemas() extensionSchemas {
 // schemaOfHCLBlock derives a YAML schema from the struct type of an HCL block.
 func schemaOfHCLBlock(t reflect.Type) *valueSchema {
 	all, text := fields{}, &valueSchema{}
+	withCommandLine := []reflect.Type{reflect.TypeFor[intent.Check](), reflect.TypeFor[intent.Verify](), reflect.TypeFor[intent.Sense]()}
 	for _, f := range described.Of(t) {
 		switch kind := t.Field(f.Index).Type.Kind(); {
 		case f.Label || f.Derived:
@@ -72,7 +74,7 @@ func schemaOfHCLBlock(t reflect.Type) *valueSchema {
 			all[f.Key] = listOf(text.withShortSyntax((*document).joinNestedActions)).replacedOnMerge()
 		case f.Block != nil:
 			all[f.Key] = schemaOfHCLBlock(f.Block)
-		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && (t == reflect.TypeFor[intent.Check]() || t == reflect.TypeFor[intent.Verify]()):
+		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && slices.Contains(withCommandLine, t):
 			all[f.Key] = listOf(text).withShortSyntax((*document).splitCommand).replacedOnMerge()
 		case kind == reflect.Slice:
 			all[f.Key] = listOf(text).replacedOnMerge()
