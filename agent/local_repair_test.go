@@ -103,6 +103,62 @@ func TestRepairRuleThatTheHostForbidsIsReportedWithAdvice(t *testing.T) {
 	}
 }
 
+func TestSenseReadsLinesOnlyWithTheConsentOfACommand(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		edit     func(*Config)
+		isRepair bool
+		refusal  string
+	}{
+		"allow_run":         {func(c *Config) { c.AllowRun = true }, false, ""},
+		"local_repair":      {func(c *Config) { c.AllowHostBlocks = true }, true, ""},
+		"no consent":        {func(c *Config) { c.AllowHostBlocks = true }, false, "write local_repair = true"},
+		"agent.hcl refuses": {func(c *Config) { c.AllowHostBlocks, c.OwnKeys = true, []string{"allow_run"} }, true, "allow_run in this host's"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			h := startHost(t, "h1", c.edit)
+			h.init(t)
+			log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer log.Close()
+			in := intent.Intents{
+				Senses:   []intent.Sense{{Name: "oom", Files: []string{log.Name()}, Match: "OutOfMemory"}},
+				Reflexes: []intent.Reflex{{Name: "oom", When: "sense.oom.count_1m > 0", LocalRepair: c.isRepair, Act: []intent.Action{{Op: "emit", Target: "oom"}}}},
+			}
+
+			var trial api.Trial
+			if err := h.Post(t.Context(), "/v1/reflexes/try", nil, admit.TrialOf(in), &trial); err != nil || len(trial.Hosts) != 1 {
+				t.Fatalf("%+v, %v", trial, err)
+			}
+			if got := trial.Hosts[0].Rules[0].Targets[0]; (got.Verdict == api.VerdictWell) != (c.refusal == "") || !strings.Contains(fmt.Sprint(got.Facts), c.refusal) {
+				t.Errorf("the trial: %+v", got)
+			}
+
+			if err := h.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil); err != nil {
+				t.Fatal(err)
+			}
+			waittest.For(t, "the rule to fire, or to report the refusal", func() error {
+				var hosts []api.Host
+				_, err := log.WriteString("OutOfMemoryError hunter2\n")
+				if err = errors.Join(err, h.Get(t.Context(), "/v1/hosts", nil, &hosts)); err != nil {
+					return err
+				}
+				fired, list := len(h.told(t, "reflex.oom.*.fired")) > 0, hosts[0].Reflexes
+				if fired != (c.refusal == "") || !fired && (len(list) != 1 || !strings.Contains(list[0].Why, c.refusal)) {
+					return fmt.Errorf("fired: %v; the troubles are %+v", fired, list)
+				}
+				return nil
+			})
+			if all := texts(h.told(t, "reflex.>")); strings.Contains(all, "hunter2") {
+				t.Errorf("an event has text of the log: %s", all)
+			}
+		})
+	}
+}
+
 func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
@@ -115,7 +171,7 @@ func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 		return ok && refusal.Code == api.CodeDenied
 	}
 
-	in, _ := fileRepair(t)
+	in, dir := fileRepair(t)
 	inApp := sleeper("web", 0)
 	inApp.Reflexes = in.Reflexes
 	if err := apply(writer, in); !isDenied(err) {
@@ -130,6 +186,7 @@ func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 	for name, change := range map[string]intent.Intents{
 		"another condition":         {Reflexes: []intent.Reflex{changedRule}},
 		"another user of its sense": {Senses: []intent.Sense{changedSense}},
+		"a pattern as its sense":    {Senses: []intent.Sense{{Name: changedSense.Name, Files: []string{dir + "/log"}, Match: "a"}}},
 		"the rule in an app":        {Apps: []intent.App{inApp}},
 	} {
 		if err := apply(writer, change); !isDenied(err) {

@@ -27,6 +27,7 @@ type Sense struct {
 	// directories are not followed.
 	Tree bool `json:"tree,omitempty"`
 	// Match is a regular expression (RE2). With it, a sense of Files counts the new lines that match instead of the changes.
+	// It follows the rotation of the files, and needs the same consent as a command.
 	Match string `json:"match,omitempty"`
 }
 
@@ -68,6 +69,8 @@ func (s Sense) checkSenseDeclaration(f field) {
 		f.at("tree").fail("only a sense of files can watch a tree; remove tree, or name a directory in files")
 	case s.Match != "" && len(s.Files) == 0:
 		f.at("match").fail("only a sense of files can match lines; remove match, or name a log file in files")
+	case s.Match != "" && s.Tree:
+		f.at("tree").fail("match reads the named files, and no directory; remove tree, and name each log file in files")
 	case len(s.Command) > 0:
 		s.checkCommand(f)
 	case s.Every != 0 || s.Timeout != 0 || s.User != "":
@@ -130,6 +133,10 @@ func (s Sense) checkCommand(f field) {
 		f.at("user").fail("%s is not the name or number of a user", syntax.Quote(s.User))
 	}
 }
+
+// NeedsConsent reports whether a host must allow the sense. A command can do anything, and a pattern can probe the content of
+// any file.
+func (s Sense) NeedsConsent() bool { return len(s.Command) > 0 || s.Match != "" }
 
 // Argv returns the command as the program gets it, with "${" for each one that Literal has escaped.
 func (s Sense) Argv() []string { return mapSlice(s.Command, unescapeLiteral) }

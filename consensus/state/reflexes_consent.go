@@ -20,8 +20,8 @@ func SensesOfRule(r intent.Reflex) []string {
 }
 
 // FindNewRepairConsent returns the first declaration that would widen the consent of local_repair, as in "reflex redis".
-// That is a new or changed rule with local_repair, or a new or changed sense with a command that such a rule reads. Only
-// administrators may declare these.
+// That is a new or changed rule with local_repair, or a new or changed sense with a command or match that such a rule reads.
+// Only administrators may declare these.
 func FindNewRepairConsent(s *State, intents intent.Intents) (declaration string, found bool) {
 	declared := repairRules(intents.Reflexes, intents.Apps)
 	for _, key := range slices.Sorted(maps.Keys(declared)) {
@@ -32,7 +32,7 @@ func FindNewRepairConsent(s *State, intents intent.Intents) (declaration string,
 
 	var changed []string
 	for _, sense := range intents.Senses {
-		if stored, exists := s.Sense(sense.Name); len(sense.Command) > 0 && (!exists || !sameEncoding(stored.Spec, sense)) {
+		if stored, exists := s.Sense(sense.Name); sense.NeedsConsent() && (!exists || !sameEncoding(stored.Spec, sense)) {
 			changed = append(changed, sense.Name)
 		}
 	}

@@ -48,6 +48,8 @@ type Events struct {
 	count  int64                           // total number of events counted, across all calls of Run
 	recent [rememberedEvents]receivedEvent // ring buffer of the latest events; the next goes to index count%rememberedEvents
 	seen   map[string]bool                 // the IDs in the ring buffer
+
+	countAtReset int64 // sense.count leaves out this many events
 }
 
 type receivedEvent struct {
@@ -80,12 +82,19 @@ func (e *Events) Vars() []reflexes.VarID {
 	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject}
 }
 
+// reset implements resettable. As for Files, the count begins anew.
+func (e *Events) reset() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.countAtReset = e.count
+}
+
 // Run implements Sense.
 func (e *Events) Run(ctx context.Context, emit Emit) error {
 	ready := func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		emit([]reflexes.Reading{newReading(reflexes.SenseCount, e.target, reflexes.Int(e.count), e.cfg.Now())})
+		emit([]reflexes.Reading{newReading(reflexes.SenseCount, e.target, reflexes.Int(e.count-e.countAtReset), e.cfg.Now())})
 	}
 	return e.cfg.Listen(ctx, ready, func(m Message) {
 		at := e.cfg.Now()
@@ -108,14 +117,14 @@ func (e *Events) countIfNew(m Message, at reflexes.Uptime) (count int64, isNew b
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if m.Age > maxEventAge || e.seen[m.ID] {
-		return e.count, false
+		return 0, false
 	}
 	slot := &e.recent[e.count%rememberedEvents]
 	delete(e.seen, slot.id)
 	*slot = receivedEvent{m.ID, at}
 	e.seen[m.ID] = true
 	e.count++
-	return e.count, true
+	return e.count - e.countAtReset, true
 }
 
 // LastEventIDAsOf returns the ID of the last event that was received no later than the given time, or of the newest event if that

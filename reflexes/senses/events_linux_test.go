@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -86,6 +88,26 @@ func TestEventSenseExplainsWhyItCannotListen(t *testing.T) {
 	} {
 		if _, err := NewEvents(cfg); err == nil {
 			t.Errorf("no %s: accepted", name)
+		}
+	}
+}
+
+// The engine takes the whole first count of a resumed sense for new events.
+func TestResumedSenseCountsFromZero(t *testing.T) {
+	told := make(chan Message, 1)
+	file := filepath.Join(t.TempDir(), "app.conf")
+	for sense, cause := range map[SingleTargetSense]func(){
+		newEvents(t, told): func() { told <- Message{ID: "1"} },
+		newFiles(t, file):  func() { do(t, os.Mkdir(file, 0o755)) },
+	} {
+		e := listen(t, sense)
+		e.waitFor(reflexes.SenseCount, "x", known)
+		cause()
+		e.waitFor(reflexes.SenseCount, "x", is(reflexes.Int(1)))
+		e.stop()
+		resetSense(sense)
+		if first := listen(t, sense).waitFor(reflexes.SenseCount, "x", known); first.Value != reflexes.Int(0) {
+			t.Errorf("%s resumes with the count %v", sense.Name(), first.Value)
 		}
 	}
 }

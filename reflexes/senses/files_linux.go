@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,10 @@ type FilesConfig struct {
 	Paths []string
 	// Tree extends each directory to the directories below it, at most maxDirectories in all.
 	Tree bool
+	// Match makes the sense count the new lines that match, and not the changes. Paths must then lead to regular files.
+	Match *regexp.Regexp
+	// Refusal is why this host does not let the sense read lines. The sense then reports it, and opens no file.
+	Refusal error
 	// Root is the directory in which this process finds the host's "/". Readings leave it out. Default: this process's own root.
 	Root string
 	// Now is the boot clock; required.
@@ -63,6 +68,7 @@ func (c *FilesConfig) validate() error {
 
 // Files reports any change to the content or metadata of files. A write counts when the
 // file is closed, or at a poll if the file stays open. Simultaneous changes may count as one.
+// With FilesConfig.Match it reports matching lines instead.
 type Files struct {
 	cfg    FilesConfig
 	target reflexes.Target
@@ -111,19 +117,39 @@ func fingerprintOf(path string) fingerprint {
 	if unix.Stat(path, &st) != nil {
 		return fingerprint{}
 	}
+	return fingerprintOfStat(&st)
+}
+
+func fingerprintOfStat(st *unix.Stat_t) fingerprint {
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
 		return fingerprint{exists: true, dir: true, dev: st.Dev, ino: st.Ino, mtime: st.Mtim}
 	}
 	return fingerprint{exists: true, dev: st.Dev, ino: st.Ino, size: st.Size, mtime: st.Mtim, ctime: st.Ctim}
 }
 
-// reset implements resettable.
-func (f *Files) reset() { clear(f.seen) }
+func (f fingerprint) isSameFile(other fingerprint) bool {
+	return f.exists && other.exists && f.dev == other.dev && f.ino == other.ino
+}
+
+// reset implements resettable. The count begins anew, because it was reported as Unknown, after which the engine takes the
+// whole count for new events.
+func (f *Files) reset() {
+	clear(f.seen)
+	f.count = 0
+}
 
 // Run implements Sense.
 func (f *Files) Run(ctx context.Context, emit Emit) error {
+	if f.cfg.Match != nil {
+		f.countMatchingLines(ctx, emit)
+		return nil
+	}
+
 	ino, err := inotify.New()
-	r := &fileWatchState{Files: f, emit: emit, watches: newDirectoryWatches(&f.cfg, ino), batches: make(chan inotifyBatch), done: make(chan struct{})}
+	r := &fileWatchState{
+		fileReporter: fileReporter{Files: f, emit: emit},
+		watches:      newDirectoryWatches(&f.cfg, ino), batches: make(chan inotifyBatch), done: make(chan struct{}),
+	}
 	if err != nil {
 		f.cfg.Logger.Warn("files cannot be watched, so they are polled", "sense", f.cfg.Target, "every", f.cfg.Relook, "error", err)
 		r.watches.problem = "only the named paths are polled: " + err.Error()
@@ -140,11 +166,16 @@ func (f *Files) Run(ctx context.Context, emit Emit) error {
 
 // fileWatchState holds the state of one call of Files.Run.
 type fileWatchState struct {
-	*Files
-	emit    Emit
+	fileReporter
 	watches *directoryWatches
 	batches chan inotifyBatch
 	done    chan struct{}
+}
+
+// fileReporter emits the readings of one call of Files.Run.
+type fileReporter struct {
+	*Files
+	emit Emit
 
 	reportedExistence reflexes.Value
 	reportedProblem   string // the last value of sense.error
@@ -181,7 +212,7 @@ func (s *fileWatchState) watchFiles(ctx context.Context) error {
 	s.emit([]reflexes.Reading{newReading(reflexes.SenseCount, s.target, reflexes.Int(s.count), s.cfg.Now())})
 	for {
 		s.reportExistence()
-		s.reportProblem()
+		s.reportProblem(s.watches.problem)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -205,7 +236,7 @@ func (s *fileWatchState) watchFiles(ctx context.Context) error {
 }
 
 // reportExistence emits sense.exists when it has changed.
-func (s *fileWatchState) reportExistence() {
+func (s *fileReporter) reportExistence() {
 	exists := reflexes.Bool(slices.ContainsFunc(s.cfg.Paths, func(path string) bool { return s.seen[path].exists }))
 	if exists != s.reportedExistence {
 		s.reportedExistence = exists
@@ -214,11 +245,11 @@ func (s *fileWatchState) reportExistence() {
 }
 
 // reportProblem emits sense.error when it has changed, and before it would expire.
-func (s *fileWatchState) reportProblem() {
-	if s.watches.problem == s.reportedProblem && time.Since(s.reportedAt) < reflexes.SenseError.Info().MaxAge/2 {
+func (s *fileReporter) reportProblem(problem string) {
+	if problem == s.reportedProblem && time.Since(s.reportedAt) < reflexes.SenseError.Info().MaxAge/2 {
 		return
 	}
-	s.reportedProblem, s.reportedAt = s.watches.problem, time.Now()
+	s.reportedProblem, s.reportedAt = problem, time.Now()
 	s.emit([]reflexes.Reading{newReading(reflexes.SenseError, s.target, errorValue(s.reportedProblem), s.cfg.Now())})
 }
 
@@ -322,8 +353,11 @@ func (s *fileWatchState) checkPath(path string) {
 	}
 }
 
-func (s *fileWatchState) reportChange(path string) {
-	s.count++
+func (s *fileWatchState) reportChange(path string) { s.reportEvents(path, 1) }
+
+// reportEvents adds n to sense.count, with the path as sense.subject.
+func (s *fileReporter) reportEvents(path string, n int64) {
+	s.count += n
 	at := s.cfg.Now()
 	s.emit([]reflexes.Reading{
 		newReading(reflexes.SenseSubject, s.target, reflexes.Text(strings.ToValidUTF8(path, "�")), at),

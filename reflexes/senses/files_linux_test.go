@@ -165,7 +165,7 @@ func TestInotifyOverflowCountsAsAChange(t *testing.T) {
 	ino, err := inotify.New()
 	do(t, err)
 	defer ino.Close()
-	r := &fileWatchState{Files: f, emit: func(more []reflexes.Reading) { facts = append(facts, more...) }, watches: newDirectoryWatches(&f.cfg, ino)}
+	r := &fileWatchState{fileReporter: fileReporter{Files: f, emit: func(more []reflexes.Reading) { facts = append(facts, more...) }}, watches: newDirectoryWatches(&f.cfg, ino)}
 	r.watchAndCheckAllPaths()
 	r.applyEvents([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})
 	if v, _ := last(facts, reflexes.SenseCount, "x"); v != reflexes.Int(1) {

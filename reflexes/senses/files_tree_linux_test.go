@@ -84,7 +84,7 @@ func TestWritesToAnOpenFileCauseOneEventBetweenPolls(t *testing.T) {
 	ino := must[*inotify.Watcher](t)(inotify.New())
 	defer ino.Close()
 	f := newFiles(t, dir)
-	s := &fileWatchState{Files: f, emit: func([]reflexes.Reading) {}, watches: newDirectoryWatches(&f.cfg, ino)}
+	s := &fileWatchState{fileReporter: fileReporter{Files: f, emit: func([]reflexes.Reading) {}}, watches: newDirectoryWatches(&f.cfg, ino)}
 	s.watchAndCheckAllPaths()
 
 	for _, want := range []int{1, 0, 0} {

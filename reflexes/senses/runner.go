@@ -72,8 +72,7 @@ func (r *senseRunner) run(ctx context.Context) {
 // resettable is a sense that remembers state between runs. After a failure, this lets it report the changes that it missed.
 // If it was stopped on purpose, it must be reset, so that it does not report stale changes.
 type resettable interface {
-	// reset discards the baseline from which the sense detects changes, but keeps its counters. It is not called while the
-	// sense runs.
+	// reset discards the baseline from which the sense detects changes. It is not called while the sense runs.
 	reset()
 }
 

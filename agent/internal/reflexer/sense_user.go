@@ -3,8 +3,9 @@ package reflexer
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
-	"slices"
+	"regexp"
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -53,7 +54,7 @@ func (u *userDefinedSenses) load(assignments state.HostAssignments) {
 	for _, spec := range assignments.Senses {
 		text, _ := json.Marshal(spec) // cannot fail, because spec was decoded from JSON
 		one, known := u.declaredSenses[spec.Name]
-		byRule := len(spec.Command) > 0 && isReadByRepair(assignments, spec.Name)
+		byRule := spec.NeedsConsent() && isReadByRepair(assignments, spec.Name)
 		if !known || one.text != string(text) || one.byRule != byRule {
 			same = false
 			one = loadedSense{text: string(text), byRule: byRule}
@@ -76,16 +77,12 @@ func (u *userDefinedSenses) load(assignments state.HostAssignments) {
 	}
 }
 
-// newSense builds a file, event or command sense from a user's declaration. If refusal is not nil, a command is not run,
-// and the sense reports the refusal as its error.
+// newSense builds a file, event or command sense from a user's declaration. If refusal is not nil, a command is not run
+// and no line is read, and the sense reports the refusal as its error.
 func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.SingleTargetSense, error) {
 	now := func() reflexes.Uptime { return u.self.Uptime() }
 	if len(s.Files) > 0 {
-		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Tree: s.Tree, Root: u.host.root, Now: now, Logger: u.log})
-		if err != nil {
-			return nil, err
-		}
-		return f, nil
+		return u.newFileSense(s, refusal)
 	}
 	if len(s.Events) > 0 {
 		return u.newEventSense(s)
@@ -104,6 +101,20 @@ func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.Sing
 		return nil, err
 	}
 	return c, nil
+}
+
+// newFileSense builds a sense that counts the changes of files, or their matching lines.
+func (u *userDefinedSenses) newFileSense(s intent.Sense, refusal error) (_ senses.SingleTargetSense, err error) {
+	cfg := senses.FilesConfig{Target: s.Name, Paths: s.Files, Tree: s.Tree, Root: u.host.root, Now: u.self.Uptime, Logger: u.log}
+	if s.Match != "" {
+		if cfg.Match, err = regexp.Compile(s.Match); err != nil {
+			return nil, err
+		}
+		if refusal != nil {
+			cfg.Refusal = fmt.Errorf("match needs the consent of a command: %w", refusal)
+		}
+	}
+	return senses.NewFiles(cfg)
 }
 
 // runCommand runs the command of a sense once.

@@ -17,8 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// errNewCommand is why a trial without HostTrialRequest.NewCommands leaves a sense unread.
-var errNewCommand = errors.New("its command is not applied yet, so it was not run")
+// These errors say why a trial without HostTrialRequest.NewCommands leaves a sense unread.
+var (
+	errNewCommand = errors.New("its command is not applied yet, so it was not run")
+	errNewPattern = errors.New("the sense is not applied yet, so the file was not opened")
+)
 
 // Try returns what rules would do on this host if they were applied now. It takes no action.
 func (r *Runtime) Try(ctx context.Context, req peerapi.HostTrialRequest) (api.HostTrial, error) {
@@ -130,7 +133,7 @@ func (r *Runtime) readSensesOnce(ctx context.Context, req peerapi.HostTrialReque
 
 // checkTrialOfSense returns why a trial may not read a sense on this host, or nil.
 func (r *Runtime) checkTrialOfSense(spec intent.Sense, readers []*reflexes.Rule, newCommands bool) error {
-	if len(spec.Command) == 0 {
+	if !spec.NeedsConsent() {
 		return nil
 	}
 	assignments := r.cfg.Assignments.Current()
@@ -138,12 +141,16 @@ func (r *Runtime) checkTrialOfSense(spec intent.Sense, readers []*reflexes.Rule,
 	if isApplied && r.actions.consents.checkAnyCommand(isReadByRepair(assignments, spec.Name)) == nil {
 		return nil
 	}
-	if !newCommands {
+	switch {
+	case newCommands:
+	case spec.Match != "":
+		return errNewPattern
+	default:
 		return errNewCommand
 	}
 
 	err := r.actions.consents.checkAnyCommand(slices.ContainsFunc(readers, func(rule *reflexes.Rule) bool { return rule.LocalRepair }))
-	if err == nil {
+	if err == nil && len(spec.Command) > 0 {
 		r.cfg.Logger.Info("a trial of a reflex runs the command of a sense", "sense", spec.Name, "program", spec.Command[0], "user", spec.User)
 	}
 	return err
