@@ -144,3 +144,35 @@ func TestTrialOfARuleWithOnceNamesTheLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandAboutAHostRunsOnceAsAMeshWideAction(t *testing.T) {
+	runHostGone(t, 3, func(t *testing.T, m hostGone) {
+		m.declareHosts(mayRun)
+		m.takeTurns()
+		atOnce(t, m.Mesh)
+		m.rule.LocalRepair, m.rule.Limit, m.rule.Cooldown = false, "5/1h", intent.Duration(time.Minute)
+		m.declareReflexes(m.rule)
+		failed := m.Leader()
+		failed.Crash()
+		m.wantRuns(4*time.Minute, "with allow_run", failed)
+	})
+}
+
+func TestEmitAboutAFailedHostHappensOnce(t *testing.T) {
+	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.AwaitVoters(time.Minute, 3)
+		m.declareReflexes(intent.Reflex{
+			Name: "gone", Scope: "peer:*", When: "peer.state == 'failed'", Once: true, Act: []intent.Action{{Op: "emit", Target: "gone"}},
+		})
+		failed := m.Leader()
+		Sleep(5 * time.Second)
+		failed.Crash()
+		Sleep(2 * time.Minute)
+		failed.Start()
+		m.AwaitMembers(time.Minute, 3)
+		if fired, _ := acts(t, m); len(fired) != 1 || fired[0].Target != "peer:"+failed.Name {
+			t.Errorf("fired: %+v", fired)
+		}
+	})
+}
