@@ -37,7 +37,7 @@ func (c *copyPlan) startsWithNewVersion() bool {
 // isStoppedOnTrial reports whether a reflex has stopped the copy at a version that is not stable yet. That fails the rollout,
 // which would otherwise pass over the copy and go on to the next.
 func (c *copyPlan) isStoppedOnTrial() bool {
-	return c.stoppedByRule() != "" && c.Version == c.app.Version && c.app.NewVersionNotYetStable()
+	return c.stoppedByRule() != "" && c.Version == c.app.Version && c.Version != c.app.Stable
 }
 
 // stoppedText says who has stopped the copy, and how to start it.

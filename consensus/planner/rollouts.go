@@ -351,7 +351,7 @@ func (a *appPlan) allCopiesUpdatedAndHealthy() bool {
 
 	proved, idle := 0, 0
 	for _, c := range a.copies {
-		if c.changed || c.isOutdated() && !c.isIgnoredByBudget() || c.startsWithNewVersion() && c.host.reporting {
+		if c.changed || c.isOutdated() && !c.isIgnoredByBudget() || c.startsWithNewVersion() && c.host.reporting || c.isStoppedOnTrial() {
 			return false
 		}
 		if c.isStoppedByUser() {

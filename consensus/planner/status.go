@@ -320,6 +320,8 @@ func (v *meshView) presentRolloutReason(a *appPlan) string {
 	}
 
 	switch c := a.copies[i]; {
+	case c.isStoppedOnTrial():
+		return state.FormatCopyProblem(key.String(), c.Host, c.stoppedText()) + v.refusedRollbackText(a)
 	case a.halted && c.healthy && c.obs.LapsedAfter == 0:
 		return state.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now") + v.refusedRollbackText(a)
 	case c.obs.Failed && c.obs.Why != "" && (c.obs.State == topology.CopyFailed || c.obs.State == topology.CopyBackoff):

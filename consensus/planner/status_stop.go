@@ -22,7 +22,7 @@ func (a *appPlan) isEachCopyStopped() bool {
 		numbers = append(numbers, c.N)
 	}
 	shouldRun := func(n int) bool {
-		return !slices.Contains(a.StoppedCopies, n) && (a.RuleStops[n].Version != a.Version || a.NewVersionNotYetStable())
+		return !slices.Contains(a.StoppedCopies, n) && (a.RuleStops[n].Version != a.Version || a.Stable != a.Version)
 	}
 	return len(numbers) > 0 && !slices.ContainsFunc(numbers, shouldRun)
 }

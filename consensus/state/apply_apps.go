@@ -229,6 +229,9 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	if next.IsJob() || e.IsJob() {
 		ed.tx.applyStoppedStateToCopies(next)
 	}
+	if e.Rollout.Outcome == topology.OutcomeHeld && version == e.Version && version != e.Stable {
+		ed.tx.retryRuleStops(next)
+	}
 
 	// Some settings, such as how to stop the app, can change without creating a new version. Send them to the hosts that run
 	// the app.

@@ -100,3 +100,13 @@ func (t *txn) overrideRuleStops(name string, n *int) {
 		}
 	}
 }
+
+// retryRuleStops starts the copies that reflexes have stopped at the app's version. Such a stop has held the rollout of that
+// version, and applying it again is the way to retry a held rollout.
+func (t *txn) retryRuleStops(a App) {
+	for _, n := range slices.Sorted(maps.Keys(a.RuleStops)) {
+		if a.RuleStops[n].Version == a.Version {
+			t.overrideRuleStops(a.Spec.Name, &n)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
@@ -241,4 +242,97 @@ func TestNewVersionThatARuleStopsIsRolledBack(t *testing.T) {
 func (m *Mesh) declareReflexes(rules ...intent.Reflex) {
 	m.t.Helper()
 	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: rules}}, new(api.ApplyResponse))
+}
+
+func TestEachUpdateStrategyStartsCopiesThatARuleHasStopped(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
+	for name, change := range map[string]func(*intent.App){
+		"rolling":    func(*intent.App) {},
+		"canary":     func(a *intent.App) { a.Update.Canary = 1 },
+		"blue-green": func(a *intent.App) { a.Update.Strategy = intent.StrategyBlueGreen },
+		"per host":   func(a *intent.App) { a.Count, a.PerHost = nil, true },
+	} {
+		for _, stopped := range []int{1, 2} {
+			t.Run(fmt.Sprint(name, "/", stopped), func(t *testing.T) {
+				Run(t, Config{Hosts: 2, Uncounted: true}, func(t *testing.T, m *Mesh) {
+					app := stoppedAt78(2)
+					change(&app)
+					m.Form()
+					m.Apply(app)
+					m.awaitRolloutOutcome(time.Minute, "bot", topology.OutcomeDone)
+					for _, h := range m.Hosts[:stopped] {
+						h.Kernel().Exit(h.Kernel().Running()[0].Spec.ID, 78)
+					}
+					Sleep(10 * time.Second)
+
+					app.Run.Env = map[string]string{"V": "2"}
+					m.Apply(app)
+					m.awaitRolloutOutcome(2*time.Minute, "bot", topology.OutcomeDone)
+					m.AwaitReady(time.Minute, "bot", 2)
+					for _, span := range m.History().Spans[2:] {
+						if span.Version == m.History().Spans[0].Version {
+							t.Errorf("the old version ran again: %v", span)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// The first version of an app does not become stable by a stop. Its rollout is held until the copy is started and healthy.
+func TestFirstVersionThatARuleStopsIsHeld(t *testing.T) {
+	for _, verb := range []string{"start", "restart", "apply"} {
+		t.Run(verb, func(t *testing.T) {
+			Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
+				s, app := singleRuns{t, m}, stoppedAt78(1)
+				app.Update.HealthyFor = intent.Duration(time.Minute)
+				m.Form()
+				m.Apply(app)
+				s.refuseSettings()
+				s.wantRuns("bot", 1, "after its exit")
+				if st, err := m.Status(t.Context(), "bot"); err != nil || st.State != topology.AppHeld || !strings.Contains(st.Why, "ganglion start bot/0") {
+					t.Errorf("the app is %s: %q, %v", st.State, st.Why, err)
+				}
+				if verb == "apply" {
+					m.Apply(app)
+				} else {
+					m.Post("/v1/apps/bot/"+verb, nil, nil)
+				}
+				m.awaitRolloutOutcome(2*time.Minute, "bot", topology.OutcomeDone)
+			})
+		})
+	}
+}
+
+func TestCopyWithDataThatARuleHasStoppedMovesWithoutRunning(t *testing.T) {
+	Run(t, Config{Hosts: 2}, func(t *testing.T, m *Mesh) {
+		s, app := singleRuns{t, m}, stoppedAt78(1)
+		app.Volumes = map[string]intent.Volume{"data": {}}
+		m.Form()
+		m.Apply(app)
+		s.refuseSettings()
+		from := s.hostOf("bot")
+		m.Post("/v1/apps/bot/move", api.MoveRequest{Host: m.but(from)[0].Name}, nil)
+		s.copyOf("bot", "has moved", func(c topology.CopyStatus) bool { return isStoppedByRule(c) && c.Host != from.Name })
+		s.wantRuns("bot", 1, "after a move")
+		m.must("start", s.hostOf("bot").Post(t.Context(), "/v1/local/apps/bot/start", nil, nil, new(api.Version)))
+		m.AwaitReady(time.Minute, "bot", 1)
+		s.wantRuns("bot", 2, "after start --local on the new host")
+	})
+}
+
+func TestCopyThatARuleHasStoppedIsNotMovedWhileTheMeshCannotStoreTheStop(t *testing.T) {
+	Run(t, Config{Hosts: 3, Surge: 1}, func(t *testing.T, m *Mesh) {
+		s := singleRuns{t, m}
+		m.Hosts[0].level = state.MinLevel
+		m.Form()
+		m.Apply(stoppedAt78(1))
+		s.copyOf("bot", "runs", isReady)
+		Sleep(30 * time.Second)
+		s.hostOf("bot").Kernel().Exit(workload.CopyID{App: "bot"}, 78)
+		Sleep(3 * time.Minute)
+		s.wantRuns("bot", 1, "after its deadline")
+		s.copyOf("bot", "is stopped on its host", func(c topology.CopyStatus) bool { return strings.HasSuffix(c.Why, "ganglion start --local bot/0") })
+	})
 }
