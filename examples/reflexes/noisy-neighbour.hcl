@@ -1,5 +1,5 @@
 # The batch job takes more than its share while others wait for a core: it stops,
-# as it can be run another time.
+# as it can be run another time. It stays stopped until ganglion start batch.
 reflex "noisy-neighbour" {
   scope     = "copy:batch"
   when      = "app.cpu_cores > 1.5 && host.psi.cpu.some_10s > 0.5"

@@ -1,5 +1,5 @@
 # A copy has exited five times within ten minutes, and still does. Stop restarting it, and call a person.
-# ganglion restart --local starts it again.
+# ganglion start web starts it again.
 reflex "crash-loop" {
   scope = "copy:web"
   when  = "exit.count_10m >= 5 && exit.count_1m > 0"
