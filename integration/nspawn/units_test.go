@@ -108,24 +108,26 @@ func TestReflexHealsAUnit(t *testing.T) {
 // token.
 func TestReflexStopsAndSignalsUnits(t *testing.T) {
 	t.Parallel()
+	wasSignalled := func(a agent) error {
+		_, err := a.try("test", "-e", "/srv/signalled")
+		return err
+	}
 	for _, c := range []struct {
-		act  string
-		done func(a agent) error
+		act, scope string
+		done       func(a agent) error
 	}{
-		{"stop()", func(a agent) error {
+		{"stop()", "mine.service", func(a agent) error {
 			if state := a.property("mine.service", "ActiveState"); state != "inactive" {
 				return fmt.Errorf("it is %s", state)
 			}
 			_, err := a.try("test", "-e", "/srv/stopped") // its own ExecStop
 			return err
 		}},
-		{"signal({ signal = \"SIGHUP\" })", func(a agent) error {
-			_, err := a.try("test", "-e", "/srv/signalled")
-			return err
-		}},
+		{"signal({ signal = \"SIGHUP\" })", "mine.service", wasSignalled},
+		{"signal({ signal = \"SIGHUP\" })", "min*", wasSignalled},
 	} {
 		op, _, _ := strings.Cut(c.act, "(")
-		t.Run(op, func(t *testing.T) {
+		t.Run(op+" "+c.scope, func(t *testing.T) {
 			t.Parallel()
 			a := startMesh(t, "--reflex-units", "mine.service")
 			unit := filepath.Join(t.TempDir(), "unit")
@@ -136,8 +138,8 @@ func TestReflexStopsAndSignalsUnits(t *testing.T) {
 			a.CopyIn(t, unit, "/etc/systemd/system/mine.service", 0o644)
 			a.must("systemctl", "daemon-reload")
 			a.must("systemctl", "start", "mine.service")
-			a.apply(fmt.Sprintf("reflex \"quiet\" {\n  scope = \"unit:mine.service\"\n  when = \"unit.state == 'active'\"\n"+
-				"  for = \"2s\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", c.act))
+			a.apply(fmt.Sprintf("reflex \"quiet\" {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'active'\"\n"+
+				"  for = \"2s\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", c.scope, c.act))
 			a.await("the unit's part of it", func() error {
 				if err := c.done(a); err != nil {
 					return fmt.Errorf("%w; suppressed: %v", err, a.told("reflex.quiet.>", "suppressed"))

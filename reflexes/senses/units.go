@@ -52,8 +52,8 @@ func (t *unitTable) reset() {
 	}
 }
 
-// track returns the state of a unit, and adds it if needed. It returns nil if the unit is ignored or the table is full.
-func (t *unitTable) track(name string) *unitState {
+// trackUnit returns the state of a unit, and adds it if needed. It returns nil if the unit is ignored or the table is full.
+func (t *unitTable) trackUnit(name string) *unitState {
 	if t.units[name] == nil && !isIgnoredUnit(name) && len(t.units) < maxUnits {
 		t.units[name] = &unitState{}
 	}
@@ -66,7 +66,7 @@ func (t *unitTable) setAlias(name, realName string) {
 		delete(t.realNames, name)
 		return
 	}
-	if alias, unit := t.track(name), t.units[realName]; alias != nil && unit != nil && t.realNames[name] != realName {
+	if alias, unit := t.trackUnit(name), t.units[realName]; alias != nil && unit != nil && t.realNames[name] != realName {
 		alias.latest, alias.hasRun = unit.latest, unit.hasRun
 	}
 	t.realNames[name] = realName
@@ -179,7 +179,7 @@ func (u *unitState) applySignal(s unitStatus, activeSince time.Duration, isNew b
 			u.load = "loaded"
 		}
 		u.activeSince = activeSince
-		u.settle(s.active, s.sub)
+		u.setLastingState(s.active, s.sub)
 	case changed:
 		u.unconfirmed = true
 	}
@@ -191,10 +191,10 @@ func (u *unitState) applyListing(l unitListing, isNew bool) {
 	u.noteStatus(l.unitStatus, isNew)
 	u.load = l.load
 	if l.startQueued && slices.Contains(downStates, l.active) {
-		u.settle("activating", "queued")
+		u.setLastingState("activating", "queued")
 		return
 	}
-	u.settle(l.active, l.sub)
+	u.setLastingState(l.active, l.sub)
 }
 
 // noteStatus records the latest status. A unit that is first seen as failed has just failed only if isNew is set.
@@ -211,8 +211,8 @@ func (u *unitState) noteStatus(s unitStatus, isNew bool) {
 	u.latest = s
 }
 
-// settle sets the state that rules see, and counts the failure that led to it.
-func (u *unitState) settle(active, sub string) {
+// setLastingState sets the state that rules see, and counts the failure that led to it.
+func (u *unitState) setLastingState(active, sub string) {
 	switch {
 	case u.failure == noFailure:
 	case strings.HasPrefix(sub, "auto-restart"):
@@ -330,19 +330,19 @@ func newUnitNeeds(rules []*reflexes.Rule, others bool) *unitNeeds {
 	return n
 }
 
-// use reports whether a rule needs to know if the unit is in use.
-func (n *unitNeeds) use(name string) bool {
+// wantsUse reports whether a rule needs to know if the unit is in use.
+func (n *unitNeeds) wantsUse(name string) bool {
 	return slices.Contains(n.names, name) ||
 		slices.ContainsFunc(n.rules, func(r *reflexes.Rule) bool { return r.PatternOfUnitsInUse() != "" && r.AppliesTo(unitTarget(name)) })
 }
 
-// uptime reports whether the unit's uptime is read.
-func (n *unitNeeds) uptime(name string) bool {
+// wantsUptime reports whether the unit's uptime is read.
+func (n *unitNeeds) wantsUptime(name string) bool {
 	return n.others || slices.ContainsFunc(n.rules, func(r *reflexes.Rule) bool { return readsUnitUptime(r) && r.AppliesTo(unitTarget(name)) })
 }
 
-// anyUptime reports whether the uptime of some unit is read.
-func (n *unitNeeds) anyUptime() bool {
+// wantsAnyUptime reports whether the uptime of some unit is read.
+func (n *unitNeeds) wantsAnyUptime() bool {
 	return n.others || slices.ContainsFunc(n.rules, readsUnitUptime)
 }
 

@@ -130,7 +130,7 @@ func (u *unitWatchState) watchUnits(ctx context.Context) error {
 	var nextSecond <-chan time.Time // nil while no uptime is read
 	err := u.listAllUnits(ctx)
 	for err == nil {
-		if nextSecond == nil && u.needs.anyUptime() {
+		if nextSecond == nil && u.needs.wantsAnyUptime() {
 			nextSecond = time.After(untilNextTick(u.cfg.Now(), time.Second))
 		}
 		select {
@@ -227,7 +227,7 @@ func (u *unitWatchState) applyChangedProperties(s *dbus.Signal) {
 	activeSince, _ := props["ActiveEnterTimestampMonotonic"].Value().(uint64)
 
 	for _, name := range u.table.namesOf(realName) {
-		unit := u.table.track(name)
+		unit := u.table.trackUnit(name)
 		if unit == nil {
 			continue
 		}
@@ -269,7 +269,7 @@ func (u *unitWatchState) applySignalsBefore(replySeq dbus.Sequence) (remaining [
 // reportUptimes renews the uptimes that are read.
 func (u *unitWatchState) reportUptimes() {
 	for name, unit := range u.table.units {
-		if !unit.unconfirmed && u.needs.uptime(name) {
+		if !unit.unconfirmed && u.needs.wantsUptime(name) {
 			u.appendChanges(name, unit)
 		}
 	}
@@ -280,7 +280,7 @@ func (u *unitWatchState) reportUptimes() {
 func (u *unitWatchState) appendChanges(name string, unit *unitState) {
 	var monotonic unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &monotonic) // cannot fail for this clock
-	values := unit.values(u.needs.use(name), u.needs.uptime(name), time.Duration(monotonic.Nano()))
+	values := unit.values(u.needs.wantsUse(name), u.needs.wantsUptime(name), time.Duration(monotonic.Nano()))
 	u.readings = unit.appendChanges(u.readings, name, values, u.cfg.Now())
 }
 

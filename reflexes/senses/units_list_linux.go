@@ -48,7 +48,7 @@ func (u *unitWatchState) listAllUnits(ctx context.Context) error {
 	}
 
 	for name := range loaded {
-		u.table.track(name)
+		u.table.trackUnit(name)
 	}
 	if err := u.updateUnits(ctx, slices.Collect(maps.Keys(u.table.units)), loaded); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (u *unitWatchState) listAllUnits(ctx context.Context) error {
 // keepsUnloadedUnit reports whether rules still see a unit that systemd has unloaded. Short-lived instances of a template can
 // be countless, so they may fill only half of the table.
 func (u *unitWatchState) keepsUnloadedUnit(name string, unit *unitState) bool {
-	return slices.Contains(u.needs.names, name) || u.needs.use(name) && unit.inUse() == reflexes.Bool(true) && len(u.table.units) < maxUnits/2
+	return slices.Contains(u.needs.names, name) || u.needs.wantsUse(name) && unit.inUse() == reflexes.Bool(true) && len(u.table.units) < maxUnits/2
 }
 
 // confirmUnits lists the units for which a signal has reported a status that may pass, and reports what has changed.
@@ -112,7 +112,7 @@ func (u *unitWatchState) finishListing(laterSignals []*dbus.Signal) {
 // than the reply. Otherwise one failure could be counted twice: from the list, and again from its signal.
 func (u *unitWatchState) listUnits(ctx context.Context, names []string) (loaded map[string]unitListing, laterSignals []*dbus.Signal, err error) {
 	var rows []unitRow
-	call := u.call(ctx, pid1.Manager, pid1.OfManager+"ListUnitsByPatterns", []string{}, names)
+	call := u.callSystemd(ctx, pid1.Manager, pid1.OfManager+"ListUnitsByPatterns", []string{}, names)
 	if err := call.Store(&rows); err != nil {
 		return nil, nil, fmt.Errorf("list units: %w", err)
 	}
@@ -145,12 +145,12 @@ func (u *unitWatchState) updateUnits(ctx context.Context, names []string, loaded
 	for _, name := range names {
 		unit, realName := u.table.units[name], u.table.realName(name)
 		object := dbus.ObjectPath(loaded[realName].object)
-		if unit.isDown() && unit.setup == nil && u.needs.use(name) {
+		if unit.isDown() && unit.setup == nil && u.needs.wantsUse(name) {
 			if err := u.lookUpSetup(ctx, unit, realName, object); err != nil {
 				return fmt.Errorf("look up unit %s: %w", realName, err)
 			}
 		}
-		if slices.Contains(runningStates, unit.active) && unit.activeSince == 0 && u.needs.uptime(name) {
+		if slices.Contains(runningStates, unit.active) && unit.activeSince == 0 && u.needs.wantsUptime(name) {
 			since, err := unitProperty[uint64](ctx, u, object, "ActiveEnterTimestampMonotonic")
 			if err != nil {
 				return fmt.Errorf("look up unit %s: %w", realName, err)
@@ -164,7 +164,7 @@ func (u *unitWatchState) updateUnits(ctx context.Context, names []string, loaded
 // lookUpSetup finds out whether a unit is enabled or wanted, and whether systemd remembers a start of it.
 func (u *unitWatchState) lookUpSetup(ctx context.Context, unit *unitState, realName string, object dbus.ObjectPath) error {
 	var setup unitSetup
-	if err := u.call(ctx, pid1.Manager, pid1.OfManager+"GetUnitFileState", realName).Store(&setup.fileState); err != nil && !isRefusal(err) {
+	if err := u.callSystemd(ctx, pid1.Manager, pid1.OfManager+"GetUnitFileState", realName).Store(&setup.fileState); err != nil && !isRefusal(err) {
 		return err
 	}
 	// systemd keeps a wanted unit loaded. Reading a property of any other unit would load it.
@@ -200,7 +200,7 @@ func (u *unitWatchState) resolveNames(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		u.table.track(name)
+		u.table.trackUnit(name)
 		u.table.setAlias(name, realName)
 	}
 	if len(u.needs.patterns) == 0 {
@@ -208,7 +208,7 @@ func (u *unitWatchState) resolveNames(ctx context.Context) error {
 	}
 
 	var files []struct{ Path, State string }
-	if err := u.call(ctx, pid1.Manager, pid1.OfManager+"ListUnitFilesByPatterns", enabledStates, u.needs.patterns).Store(&files); err != nil {
+	if err := u.callSystemd(ctx, pid1.Manager, pid1.OfManager+"ListUnitFilesByPatterns", enabledStates, u.needs.patterns).Store(&files); err != nil {
 		return fmt.Errorf("list unit files: %w", err)
 	}
 	for _, file := range files {
@@ -221,7 +221,7 @@ func (u *unitWatchState) resolveNames(ctx context.Context) error {
 			return err
 		}
 		if realName == name {
-			u.table.track(name)
+			u.table.trackUnit(name)
 		}
 	}
 	return nil
@@ -230,7 +230,7 @@ func (u *unitWatchState) resolveNames(ctx context.Context) error {
 // resolveAlias returns the real name of a unit, which is the only name that systemd lists.
 func (u *unitWatchState) resolveAlias(ctx context.Context, name string) (string, error) {
 	var object dbus.ObjectPath
-	if err := u.call(ctx, pid1.Manager, pid1.OfManager+"LoadUnit", name).Store(&object); err != nil && !isRefusal(err) {
+	if err := u.callSystemd(ctx, pid1.Manager, pid1.OfManager+"LoadUnit", name).Store(&object); err != nil && !isRefusal(err) {
 		return "", fmt.Errorf("load unit %s: %w", name, err)
 	}
 	if realName, ok := unitName(string(object)); ok {
@@ -244,11 +244,11 @@ func isRefusal(err error) bool { return errors.As(err, new(dbus.Error)) }
 
 // unitProperty reads one property of a unit.
 func unitProperty[T any](ctx context.Context, u *unitWatchState, unit dbus.ObjectPath, property string) (value T, err error) {
-	err = u.call(ctx, unit, pid1.Properties+"Get", pid1.Unit, property).Store(&value)
+	err = u.callSystemd(ctx, unit, pid1.Properties+"Get", pid1.Unit, property).Store(&value)
 	return value, err
 }
 
-func (u *unitWatchState) call(ctx context.Context, object dbus.ObjectPath, method string, args ...any) *dbus.Call {
+func (u *unitWatchState) callSystemd(ctx context.Context, object dbus.ObjectPath, method string, args ...any) *dbus.Call {
 	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
 	defer cancel()
 	return u.conn.Object(pid1.Name, object).CallWithContext(ctx, method, 0, args...)

@@ -38,9 +38,11 @@ func TestUnitShowsOnlyStatesThatLast(t *testing.T) {
 		"a crash that systemd 243 repairs": {
 			"signal failed failed, signal activating auto-restart, signal inactive dead job, signal active running", "[activating active] 0 1",
 		},
-		"a listing overtakes a signal":     {"signal failed failed, list activating auto-restart, signal activating auto-restart", "[activating] 0 1"},
-		"an exit that systemd repairs":     {"signal inactive dead-before-auto-restart, signal activating auto-restart", "[activating] 0 0"},
-		"the start limit":                  {"signal failed failed, signal activating auto-restart, signal failed failed job, list failed failed", "[activating failed] 1 1"},
+		"a listing overtakes a signal": {"signal failed failed, list activating auto-restart, signal activating auto-restart", "[activating] 0 1"},
+		"an exit that systemd repairs": {"signal inactive dead-before-auto-restart, signal activating auto-restart", "[activating] 0 0"},
+		"the start limit": {
+			"signal failed failed, signal activating auto-restart, signal failed failed job, list failed failed", "[activating failed] 1 1",
+		},
 		"a restart":                        {"signal deactivating stop job, signal inactive dead job, signal active running", "[] 0 0"},
 		"a restart with an unclean stop":   {"signal failed failed job, list failed failed start, signal active running", "[activating active] 0 0"},
 		"a crash, and a start at once":     {"signal failed failed, signal active running", "[] 1 0"},
@@ -59,7 +61,7 @@ func TestUnitFoundFailedCountsOnlyIfItFailedWhileRulesWatched(t *testing.T) {
 	running := unitListing{unitStatus: unitStatus{active: "active", sub: "running"}, load: "loaded"}
 	expect := func(when, name string, l unitListing, want int64) {
 		t.Helper()
-		u := table.track(name)
+		u := table.trackUnit(name)
 		if u.applyListing(l, table.listed); u.failures != want {
 			t.Errorf("%s: %d failures, want %d", when, u.failures, want)
 		}
@@ -79,7 +81,7 @@ func TestUnitFoundFailedCountsOnlyIfItFailedWhileRulesWatched(t *testing.T) {
 	expect("after a time without rules", "web.service", failed, 1)
 
 	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service", "ganglion.hook-1a2b3c4d.service"} {
-		if table.track(name) != nil {
+		if table.trackUnit(name) != nil {
 			t.Errorf("%s is tracked", name)
 		}
 	}
