@@ -41,7 +41,6 @@ var watchdogs = []struct{ name, user, script, variable, want string }{
 }
 
 const cronHostSetup = `
-rm /usr/sbin/policy-rc.d
 setcap cap_net_raw+ep /usr/bin/ping
 cp /usr/bin/grep /opt/capable; setcap cap_net_raw+ep /opt/capable
 install -m 4755 /usr/bin/id /opt/setuid
@@ -63,19 +62,25 @@ func TestCommandsOfCronJobsWorkAndRestartNoHealthyUnit(t *testing.T) {
 	started := h.property("shop.service", "InvocationID")
 
 	h.installDeb(debOfLastRelease(t))
+	h.must("systemctl", "start", "ganglion.service") // the host's policy-rc.d keeps packages from starting services
 	h.command("init")
 	h.command("mesh", "set", "reflex_stage=off")
 	h.applyText(watchdog("own", "", "cat /srv/own"))
 	h.awaitSense("own", "sense.value", "7")
 
 	h.installDeb(build(t, oldVersion, "deb"))
+	h.must("sh", "-c", "echo 8 >/srv/own")
+	h.awaitSense("own", "sense.value", "8") // the old agent starts the helper of the new program
+	h.must("rm", "/usr/sbin/policy-rc.d")
+	h.must("systemctl", "restart", "ganglion.service")
+
 	text := ""
 	for _, w := range watchdogs {
 		text += watchdog(w.name, w.user, w.script)
 	}
 	h.applyText(text)
 	awaitReadings := func() {
-		h.awaitSense("own", "sense.value", "7")
+		h.awaitSense("own", "sense.value", "8")
 		for _, w := range watchdogs {
 			h.awaitSense(w.name, w.variable, w.want)
 		}
@@ -101,8 +106,8 @@ func TestCommandsOfCronJobsWorkAndRestartNoHealthyUnit(t *testing.T) {
 	h.await(func() error { return runScript(h, "systemctl is-active shop.service") })
 
 	h.installDeb(debOfLastRelease(t))
-	h.must("sh", "-c", "echo 8 >/srv/own")
-	h.awaitSense("own", "sense.value", "8")
+	h.must("sh", "-c", "echo 9 >/srv/own")
+	h.awaitSense("own", "sense.value", "9")
 }
 
 // watchdog declares a sense, and a rule that restarts shop.service if the sense fails.

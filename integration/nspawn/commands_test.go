@@ -84,6 +84,7 @@ func TestRuleCommandsRunOutsideTheAgentsSandbox(t *testing.T) {
 			checkCommandIsConfined(t, a)
 			checkSensesLeaveNoTrace(t, a)
 			checkRunnerIsReplaced(t, a)
+			checkLateRunnerReportsNoTimeout(a)
 			checkCommandsEnd(t, a)
 		})
 	}
@@ -213,6 +214,14 @@ func checkRunnerIsReplaced(t *testing.T, a agent) {
 		}
 		return nil
 	})
+}
+
+// checkLateRunnerReportsNoTimeout pauses the runner beyond the timeout of a command that succeeds at once.
+func checkLateRunnerReportsNoTimeout(a agent) {
+	const script = "kill -STOP $PPID; (sleep 4; kill -CONT $PPID) &"
+	a.apply(commandSense("late", "user = \"root\"\n  timeout = \"3s\"", "/bin/sh", "-c", script))
+	a.awaitVariable("sense:late", "sense.ok", "true")
+	a.must("ganglion", "delete", "--yes", "sense/late")
 }
 
 // TestEachCommandUnitTakesOneConnectionToPID1: PID 1 drops a connection whose first message has a descriptor, and a retry
