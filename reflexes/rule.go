@@ -168,6 +168,11 @@ func (b *ruleBuilder) compileCondition(vars *expr.Vars, path, src string) *expr.
 	return c
 }
 
+// variableThatFindsTargets has a variable for each scope whose targets the engine learns only from the senses that rules need.
+var variableThatFindsTargets = map[Scope]VarID{
+	ScopeLink: LinkUp, ScopeDisk: DiskFree, ScopeUnit: UnitState, ScopePeer: PeerFailures, ScopeSense: SenseError,
+}
+
 // listNeededVariables completes the list of the variables that senses must measure for the rule.
 func (b *ruleBuilder) listNeededVariables() {
 	r := b.rule
@@ -176,6 +181,9 @@ func (b *ruleBuilder) listNeededVariables() {
 	}
 	if len(r.units) > 0 || r.PatternOfUnitsInUse() != "" {
 		r.reads = append(r.reads, UnitInUse)
+	}
+	if id, ok := variableThatFindsTargets[r.Scope]; ok && !slices.ContainsFunc(r.reads, func(read VarID) bool { return read.Info().Scope == r.Scope }) {
+		r.reads = append(r.reads, id)
 	}
 	slices.Sort(r.reads)
 	r.reads = slices.Compact(r.reads)

@@ -2,6 +2,7 @@ package reflexes
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -110,5 +111,15 @@ func TestBackoffSurvivesASenseFailure(t *testing.T) {
 	h.e.Step(h.now, []Reading{{Var: AppReadyRatio, Target: app, At: h.now}})
 	if ts := h.e.targets.states[app]; ts == nil || ts.streak != 1 {
 		t.Errorf("what was done to the app is forgotten: %+v", ts)
+	}
+}
+
+// Only a sense can show that a host has a link or a disk, and a sense runs only for a rule that needs one of its variables.
+func TestRuleNeedsAVariableOfItsScopeEvenIfItsConditionReadsNone(t *testing.T) {
+	for _, scope := range []string{"link:eth0", "disk:/var", "unit:db.service", "unit:db-*", "peer:*", "sense:ping"} {
+		r := compile(t, rule("!leader.known", `emit("x")`, fmt.Sprintf("scope = %q", scope)))[0]
+		if !slices.ContainsFunc(r.Reads(), func(id VarID) bool { return id.Info().Scope == r.Scope }) {
+			t.Errorf("a rule about %s needs only %v, so it finds no target", scope, r.Reads())
+		}
 	}
 }
