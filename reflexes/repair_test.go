@@ -311,7 +311,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 	before, _ := h.e.Snapshot()
 
 	rule := compile(t, strings.Replace(redisRule, "unit.state != 'active'", "unit.state == 'active' && !sense.ping.ok", 1))[0]
-	got := h.e.Try(h.now, rule, at([]Reading{senseReading(SenseOK, "ping", Bool(false))}, h.now))
+	got := h.e.Try(h.now, rule, at([]Reading{senseReading(SenseOK, "ping", Bool(false))}, h.now), nil)
 	if len(got) != 1 || got[0].Truth != "true" || got[0].Target != redisUnit {
 		t.Errorf("the trial gives %+v", got)
 	}

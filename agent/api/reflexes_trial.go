@@ -47,8 +47,8 @@ type TrialVerdict string
 
 // The verdicts. With the last five, the condition holds.
 const (
-	VerdictNoTarget    TrialVerdict = "no-target"    // the host lacks the unit
-	VerdictAwaitsEvent TrialVerdict = "awaits-event" // the rule fires on single events
+	VerdictNoTarget    TrialVerdict = "no-target"    // the host lacks the unit, or the app of the action
+	VerdictAwaitsEvent TrialVerdict = "awaits-event" // the rule fires on single events, and the next one can make its condition hold
 	VerdictUnknown     TrialVerdict = "unknown"      // a value of the condition is not known
 	VerdictWell        TrialVerdict = "well"         // the condition does not hold
 	VerdictObserves    TrialVerdict = "observes"     // the rule is in observe mode

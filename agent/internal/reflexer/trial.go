@@ -66,8 +66,13 @@ func (r *Runtime) tryRule(ctx context.Context, rule *reflexes.Rule, readings []r
 		trial.Unable = err.Error()
 	}
 
+	var copies []reflexes.Target
+	for _, report := range r.cfg.Copies.Reports() {
+		copies = append(copies, reflexes.CopyTarget(report.ID.String()))
+	}
+
 	var states []reflexes.Explanation
-	answered = r.loop.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Uptime) { states = e.Try(now, rule, readings) })
+	answered = r.loop.callAndWait(ctx, func(e *reflexes.Engine, now reflexes.Uptime) { states = e.Try(now, rule, readings, copies) })
 	for _, state := range states {
 		shown := admit.ShowTarget(state)
 		frozen, _ := r.cfg.Freeze.FreezeState().IsAppFrozen(appOf(state.Target))
@@ -76,7 +81,7 @@ func (r *Runtime) tryRule(ctx context.Context, rule *reflexes.Rule, readings []r
 		if verdict == api.VerdictNoTarget {
 			target.Why = state.Why
 		}
-		if verdict == api.VerdictActs && rule.Once {
+		if (verdict == api.VerdictActs || verdict == api.VerdictFrozen) && rule.Once {
 			if why := r.incidents.whyNotHere(rule.Name, state.Target.Name, false); why != reflexes.ReasonNone {
 				target.Verdict, target.Why = api.VerdictNotHere, why.String()
 			}
@@ -96,12 +101,12 @@ func verdictOf(rule *reflexes.Rule, state reflexes.Explanation, unable, frozen b
 	switch {
 	case state.NoTarget:
 		return api.VerdictNoTarget
+	case state.Truth == "false":
+		return api.VerdictWell
 	case rule.FiresOnEvents():
 		return api.VerdictAwaitsEvent
 	case state.Truth == "unknown":
 		return api.VerdictUnknown
-	case state.Truth == "false":
-		return api.VerdictWell
 	case rule.Observe:
 		return api.VerdictObserves
 	case unable:
