@@ -117,7 +117,7 @@ func TestCommandSensesAreDisabledByDefault(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	dir := anybodysDir(t)
-	h.sense(t, "sense.ok || sense.count > 0",
+	h.sense(t, "sense.ok",
 		intent.Sense{Name: "warm", Command: []string{"/usr/bin/touch", filepath.Join(dir, "ran")}, Every: intent.Second})
 	h.sense(t, "sense.count > 0", intent.Sense{Name: "conf", Files: []string{filepath.Join(dir, "watched")}})
 	waittest.For(t, "the refusal as the sense's error", func() error {

@@ -186,6 +186,9 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 	if err := admit.CheckDeclared(*in); err != nil {
 		return err
 	}
+	if err := admit.CheckRulesCanWork(*in, intent.Intents{}); err != nil {
+		return err
+	}
 	found, err := admit.Warnings(*in, intent.Intents{})
 	if err != nil {
 		return err

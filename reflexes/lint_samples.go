@@ -111,9 +111,14 @@ func (l *linter) tryCombinations(conditions []*expr.Condition, independent map[V
 // sampleValues returns one value of a variable for each case that the conditions distinguish. It returns only the unknown
 // value if the conditions do more than compare the variable with constants.
 func sampleValues(id VarID, conditions ...*expr.Condition) []Value {
+	return sampleValuesAt(id, int(id)-1, conditions...)
+}
+
+// sampleValuesAt is sampleValues for the variable with the given index, which differs for a sense that a condition names.
+func sampleValuesAt(id VarID, index int, conditions ...*expr.Condition) []Value {
 	var consts []Value
 	for _, c := range conditions {
-		some, only := c.ConstantsComparedWith(int(id) - 1)
+		some, only := c.ConstantsComparedWith(index)
 		if !only {
 			return []Value{{}}
 		}

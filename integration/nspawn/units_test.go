@@ -80,7 +80,7 @@ func TestReflexHealsAUnit(t *testing.T) {
 		t.Errorf("a unit that is not named was touched: it is %s", state)
 	}
 	if has := a.must("cat", "/sys/fs/cgroup/cgroup.controllers"); !strings.Contains(has, "cpu ") {
-		throttle := strings.Replace(rule("slow", "flaky.service"), "restart()", "throttle({ cpu = \"50%\" })", 1)
+		throttle := strings.NewReplacer("restart()", "throttle({ cpu = \"50%\" })", "'failed'", "'active'").Replace(rule("slow", "flaky.service"))
 		a.apply(throttle)
 		a.await("a throttle without a controller to be off, and told", func() error {
 			if told := a.told("reflex.slow.>", "suppressed"); len(told) == 0 || !strings.Contains(told[0], "no cpu controller") {

@@ -11,8 +11,37 @@ import (
 // checkLintErrors rejects a rule that compiles, but whose condition is always or never true, or that would act on
 // everything. Hosts skip this check, so rules that an older release accepted keep running.
 func checkLintErrors(rule *reflexes.Rule) error {
+	return refusalsIn(reflexes.Lint([]*reflexes.Rule{rule}))
+}
+
+// CheckRulesCanWork refuses the first rule of a user's declaration that can never work, given the apps and senses of the
+// declaration and of the mesh. It is not for stored declarations: an app with such a rule can still be scaled and restored.
+func CheckRulesCanWork(in, mesh intent.Intents) error {
+	if !hasReflexRules(in) {
+		return nil
+	}
+	j, err := NewJudge()
+	if err != nil {
+		return err
+	}
+
+	declared := intent.Intents{Apps: slices.Concat(in.Apps, mesh.Apps), Senses: slices.Concat(in.Senses, mesh.Senses)}
+	for _, rule := range j.compileReflexRules(in) {
+		if err := refusalsIn(reflexes.LintUnworkable(rule, declared)); err != nil {
+			path := "reflex." + rule.Source().Name
+			if rule.App != "" {
+				path = "app." + rule.App + "." + path
+			}
+			return invalidDeclarationError(path, err)
+		}
+	}
+	return nil
+}
+
+// refusalsIn returns the fatal findings as an *intent.ValidationError, or nil.
+func refusalsIn(findings []reflexes.Finding) error {
 	bad := &intent.ValidationError{}
-	for _, f := range reflexes.Lint([]*reflexes.Rule{rule}) {
+	for _, f := range findings {
 		if f.Refuse {
 			bad.Problems = append(bad.Problems, f.Problem())
 		}

@@ -2,7 +2,6 @@ package admit
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -67,32 +66,12 @@ func validateReflexRules(declarations intent.Intents) error {
 	}
 	for _, a := range declarations.Apps {
 		for _, r := range a.Reflexes {
-			err := j.Reflex(r, a.Name)
-			if err == nil {
-				err = checkEvictable(r, a)
-			}
-			if err != nil {
+			if err := j.Reflex(r, a.Name); err != nil {
 				return invalidDeclarationError("app."+a.Name+".reflex."+r.Name, err)
 			}
 		}
 	}
 	return nil
-}
-
-// checkEvictable rejects the action evict for an app whose copies cannot move to another host.
-func checkEvictable(r intent.Reflex, a intent.App) error {
-	bad := &intent.ValidationError{}
-	for i, act := range r.Act {
-		if kind := a.Kind(); act.Op == "evict" && kind != intent.KindReplicated && kind != intent.KindSingleton {
-			bad.Problems = append(bad.Problems, intent.Problem{
-				Path: fmt.Sprintf("act[%d].op", i), Why: "a copy of app " + a.Name + " (" + kind + ") has no other host to go to; restart it instead",
-			})
-		}
-	}
-	if len(bad.Problems) == 0 {
-		return nil
-	}
-	return bad
 }
 
 func hasReflexRules(declarations intent.Intents) bool {

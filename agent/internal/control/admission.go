@@ -88,6 +88,15 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	return a, err
 }
 
+// admitNew is admit for declarations that do not come from the state. It also refuses rules that can never work.
+func (ctl *Control) admitNew(ctx context.Context, tx *transaction, st *state.State, req api.ApplyRequest) (admittedRequest, error) {
+	a, err := ctl.admit(ctx, tx, st, req)
+	if err != nil {
+		return a, err
+	}
+	return a, admit.CheckRulesCanWork(a.put.Intents, st.DeclarationsInSet(""))
+}
+
 // lintReflexes returns the findings about the reflexes of the request.
 func (a admittedRequest) lintReflexes(st *state.State) ([]reflexes.Finding, error) {
 	var hosts []string

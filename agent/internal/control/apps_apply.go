@@ -37,7 +37,7 @@ func (ctl *Control) admitApply(ctx context.Context, tx *transaction, st *state.S
 		return admittedRequest{}, err
 	}
 	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
-	admitted, err := ctl.admit(ctx, tx, st, req)
+	admitted, err := ctl.admitNew(ctx, tx, st, req)
 	admitted.put.Intents = admitted.put.WithSecretVersionsPinned(st) // to the values that the request brings
 	return admitted, err
 }

@@ -202,7 +202,7 @@ func (ctl *Control) AdmitProgramChange(ctx context.Context, st *state.State, p s
 // admitProgramOutput is admit for the declarations of a live program. The limits of the program decide about those that
 // belong to another set.
 func (ctl *Control) admitProgramOutput(ctx context.Context, tx *transaction, st *state.State, set string, intents intent.Intents) (admittedRequest, error) {
-	return ctl.admit(ctx, tx, st, api.ApplyRequest{Intents: intents, Set: set, Take: true})
+	return ctl.admitNew(ctx, tx, st, api.ApplyRequest{Intents: intents, Set: set, Take: true})
 }
 
 // ProgramRun selects one run of a live program.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
@@ -39,6 +40,9 @@ a sense runs once, on the hosts that would allow it to the applied reflex.`,
 		req := admit.TrialOf(d.Intents)
 		if len(req.Rules) == 0 {
 			return usagef("reflex try %s: it declares no reflex", path)
+		}
+		if err := admit.CheckRulesCanWork(d.Intents, intent.Intents{}); err != nil {
+			return err
 		}
 
 		trial, err := c.mesh().TryReflexes(cmd.Context(), req)
@@ -91,7 +95,7 @@ func printHostTrial(c *cli, rule api.TrialRule, host string, tried api.RuleTrial
 		if t.Target != "host" {
 			subject += " " + t.Target
 		}
-		fmt.Fprintf(c.out, "  %s: %s\n", phrase.Printable(subject), phrase.Printable(verdictText(rule, t)))
+		fmt.Fprintf(c.out, "  %s: %s\n", phrase.Printable(subject), phrase.Printable(verdictText(rule, t, tried.Unable != "")))
 		if t.Verdict == api.VerdictNoTarget {
 			continue
 		}
@@ -109,11 +113,17 @@ func printHostTrial(c *cli, rule api.TrialRule, host string, tried api.RuleTrial
 	}
 }
 
-func verdictText(rule api.TrialRule, t api.TargetTrial) string {
+func verdictText(rule api.TrialRule, t api.TargetTrial, unable bool) string {
 	switch t.Verdict {
 	case api.VerdictNoTarget:
 		return "nothing to act on: " + t.Why
 	case api.VerdictAwaitsEvent:
+		switch {
+		case rule.Reflex.Mode == intent.ModeObserve:
+			return "would report " + t.Action + " at the next event, because it only observes"
+		case unable:
+			return "the next event would fire the rule, but it cannot act"
+		}
 		return "would " + t.Action + " at the next event"
 	case api.VerdictUnknown:
 		return "would not act: a value is not known"
@@ -133,6 +143,9 @@ func verdictText(rule api.TrialRule, t api.TargetTrial) string {
 	}
 	if rule.Reflex.For > 0 {
 		return "would " + t.Action + " after " + rule.Reflex.For.String()
+	}
+	if rule.Reflex.ForChecks != "" {
+		return "would " + t.Action + " once the condition has held in " + rule.Reflex.ForChecks + " checks"
 	}
 	return "would " + t.Action + " now"
 }

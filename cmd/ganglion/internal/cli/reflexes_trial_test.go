@@ -38,6 +38,34 @@ func TestReflexTryPrintsEachHost(t *testing.T) {
 	}
 }
 
+func TestReflexTryPromisesAnActionAtTheNextEventOnlyIfTheRuleCanAct(t *testing.T) {
+	awaits := []api.TargetTrial{{Target: "host", Verdict: api.VerdictAwaitsEvent, Action: "run()"}}
+	f := newFakeAgent(t)
+	f.answer("POST /v1/reflexes/try", api.Trial{Hosts: []api.HostTrial{
+		{Host: "h1", Rules: []api.RuleTrial{{Rule: "oom", Targets: awaits}}},
+		{Host: "h2", Rules: []api.RuleTrial{{Rule: "oom", Unable: "no consent", Targets: awaits}}},
+	}})
+
+	for mode, want := range map[string]string{
+		"enforce": "h1: would run() at the next event\n  h2: the next event would fire the rule, but it cannot act\n",
+		"observe": "h1: would report run() at the next event, because it only observes\n",
+	} {
+		rule := "reflex \"oom\" {\nwhen = \"host.oom.count > 0\"\nact = [run(\"/bin/true\")]\nmode = \"" + mode + "\"\n}"
+		if got := (invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, stdin: rule}).run(t, "reflex", "try", "-"); !strings.Contains(got.out, want) {
+			t.Errorf("%q is not in %+v", want, got)
+		}
+	}
+}
+
+func TestValidateAndReflexTryRefuseARuleThatCanNeverWork(t *testing.T) {
+	const rule = "sense \"conf\" { files = [\"/etc/conf\"] }\nreflex \"r\" {\nwhen = \"!sense.conf.ok\"\nact = [emit(\"x\")]\n}"
+	for _, command := range [][]string{{"validate", "-"}, {"reflex", "try", "-"}} {
+		if got := (invocation{stdin: rule}).run(t, command...); got.code == 0 || !strings.Contains(got.errs, "reflex.r.when: it can never hold") {
+			t.Errorf("%v: %+v", command, got)
+		}
+	}
+}
+
 func TestInitAndJoinExplainTheHostBlocksSetting(t *testing.T) {
 	for _, lacks := range []bool{false, true} {
 		f := newFakeAgent(t)
