@@ -19,12 +19,12 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
+TRIALS   ?= guide symptoms language partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory rebuild endurance qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms language partial lives memory rebuild endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -151,6 +151,11 @@ guide: deps
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off. Then common rules of other tools.
 symptoms: deps
 	$(HEAVY) -count=1 -v -run '^Test(EachLibraryRuleHandlesItsFaultOnRealHosts|TypicalMonitSaltAndPM2RulesWorkAsReflexes)$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
+
+# Drawn rules on real hosts, from a new seed: each scope with each action, and each variable.
+language: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
+language: deps
+	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestWholeLanguageOfRulesWorksOnRealHosts$$' -parallel 3 -timeout 0 $(TESTFLAGS) ./integration/install -language
 
 # Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
 # Then what their healing costs, on real hosts. Then twice a thousand histories in virtual time.

@@ -33,7 +33,7 @@ func names(t *testing.T) []string {
 	var dirs []string
 	for _, e := range entries {
 		// they have one form, and run in the integration tests
-		if e.IsDir() && !slices.Contains([]string{"cookbook", "symptoms", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) {
+		if e.IsDir() && !slices.Contains([]string{"cookbook", "symptoms", "watchdogs", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) {
 			dirs = append(dirs, e.Name())
 		}
 	}

@@ -53,6 +53,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration", "TestLeaderMemoryLevelsOff", "takes minutes: make memory runs it"},
 	{"integration/install", "TestEachLibraryRuleHandlesItsFaultOnRealHosts", "takes minutes: make symptoms runs it"},
 	{"integration/install", "TestTypicalMonitSaltAndPM2RulesWorkAsReflexes", "takes minutes: make symptoms runs it"},
+	{"integration/install", "TestWholeLanguageOfRulesWorksOnRealHosts", "takes minutes: make language runs it"},
 	{"integration", "TestSelfHealingDoesNotMakeFaultsWorseOnRealHosts", "takes minutes: make partial runs it"},
 	{"integration/install", "TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies", "takes minutes: make partial runs it"},
 	{"integration/install", "TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites", "takes hours: make endurance runs it"},

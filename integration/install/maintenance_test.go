@@ -105,11 +105,16 @@ func (f *fleet) step(name string, do func()) {
 
 // bootFleet boots three hosts on a network of their own. prefix begins their names.
 func bootFleet(t *testing.T, prefix string, opt nspawn.Options) *fleet {
+	return bootMixedFleet(t, prefix, opt, opt, opt)
+}
+
+// bootMixedFleet is bootFleet with one host for each of the options.
+func bootMixedFleet(t *testing.T, prefix string, hosts ...nspawn.Options) *fleet {
 	f := &fleet{shop: &shop{T: t, lan: fmt.Sprintf("gt%d-%s-fleet", os.Getpid(), prefix)}}
-	nspawn.Prepare(t, opt) // it skips the test where hosts cannot boot
+	nspawn.Prepare(t, hosts[0]) // it skips the test where hosts cannot boot
 	f.sh("ip netns add $0; ip -n $0 link add br0 up type bridge", f.lan)
 	t.Cleanup(func() { f.sh("ip netns del $0", f.lan) })
-	for range 3 {
+	for _, opt := range hosts {
 		f.addHost(prefix, opt)
 	}
 	f.admin = f.hosts[0]
