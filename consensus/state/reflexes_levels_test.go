@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,5 +54,14 @@ func TestAppWithANewerRuleRunsOnAnOlderHost(t *testing.T) {
 	}
 	if feature := NewRuleFilter(MinLevel, nil).UnknownFeature(app.Reflexes[0]); !strings.Contains(feature, "for_checks") {
 		t.Errorf("the host lacks %q", feature)
+	}
+}
+
+// A voter hides the newer rules for each host after each change of a rule.
+func BenchmarkHideNewerRules(b *testing.B) {
+	rule := intent.Reflex{Name: "a", When: "sense.page.ok && unit.state == 'failed'", Act: []intent.Action{{Op: "restart"}}}
+	assigned := HostAssignments{Reflexes: slices.Repeat([]intent.Reflex{rule}, 100), Senses: []intent.Sense{{Name: "log", Match: "a"}}}
+	for b.Loop() {
+		assigned.HideNewerRules()
 	}
 }

@@ -67,6 +67,11 @@ func CheckSyntax(src string) error {
 
 // ReadsVariable reports whether a condition of a reflex reads the named variable. A condition that does not parse reads none.
 func ReadsVariable(src, name string) (reads bool) {
+	// Parsing is slow, and a voter asks about each rule for each host. Only space may stand between the parts of a name.
+	if !strings.Contains(src, name[strings.LastIndexByte(name, '.')+1:]) {
+		return false
+	}
+
 	env, err := cel.NewCustomEnv(limitOptions()...)
 	if err != nil {
 		return false
