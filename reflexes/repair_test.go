@@ -334,8 +334,8 @@ func TestRuleReportIncludesTheMeasuredValue(t *testing.T) {
 		want        string
 	}{
 		{"host", "!sense.s.ok", failed, "emitted critical: !sense.s.ok; sense s ended with status 7: refused"},
-		{"host", "!sense.s.ok", misspelt, "unable : a command does not start; sense s: no crul"},
-		{"unit:redis.service", "!sense.s.ok", misspelt, "blind : a command does not start; sense s: no crul"},
+		{"host", "!sense.s.ok", misspelt, "unable : a command gives no answer; sense s: no crul"},
+		{"unit:redis.service", "!sense.s.ok", misspelt, "blind : a command gives no answer; sense s: no crul"},
 		{"sense:s", "sense.count_1m == 0", noFile, "unable : no file of sense s exists"},
 		{"sense:s", "sense.count > 0", noFile, ""},
 		{"sense:s", "sense.count > 0", tooMany, "blind : some files are not watched; sense s: too many"},

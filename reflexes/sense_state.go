@@ -44,7 +44,7 @@ func (input *conditionInput) diagnoseSenses(conditionIsUnknown bool) (state Trou
 		case input.cannotMeasure(sense) && watchesFiles:
 			return TroubleBlind, "some files are not watched"
 		case input.cannotMeasure(sense) && conditionIsUnknown:
-			return absent, "a command does not start"
+			return absent, "a command gives no answer"
 		case input.lacksFiles(sense) && conditionIsUnknown:
 			return absent, "no file of sense " + sense.Name + " exists"
 		}

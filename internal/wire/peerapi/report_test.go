@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// The files in testdata hold the JSON of release 0.6. Its leader refuses unknown keys.
+// The files in testdata hold the JSON that release 0.6 reads, and the later keys that it ignores.
 func TestReportsKeepTheJSONOfTheLastRelease(t *testing.T) {
 	full := filled[Report]()
 	bare := Report{Copies: make([]CopyReport, 1), Transfers: make([]TransferReport, 1)}
