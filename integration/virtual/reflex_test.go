@@ -412,3 +412,18 @@ func (b *budgetRun) held(frozen, shut time.Duration) {
 	b.fix()
 	m.AwaitMembers(2*time.Minute, len(m.Hosts))
 }
+
+func TestRuleActsOnAJobWhoseRunsEndBeforeTheyAreReady(t *testing.T) {
+	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		job := intent.App{Name: "check", Schedule: "@every 10s", Run: intent.Run{Command: []string{"exit", "1"}}}
+		job.Restart.Never = true
+		job.Reflexes = []intent.Reflex{{Name: "failed", When: "exit.code != 0", Act: []intent.Action{{Op: "emit", Target: "failed"}}}}
+		m.Apply(job)
+
+		Sleep(time.Minute)
+		if done, refused := acts(t, m); len(done) < 5 {
+			t.Errorf("%d actions for the runs of a minute; refused: %v", len(done), refused)
+		}
+	})
+}

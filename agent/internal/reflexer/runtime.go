@@ -320,8 +320,8 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments state.HostAssignments)
 func (r *Runtime) MuteRulesDuringDeploy(assignments state.HostAssignments) {
 	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
-		if !r.history.noteGeneration(id, a.Placement.Generation) {
-			continue
+		if !r.history.noteGeneration(id, a.Placement.Generation) || (state.App{Spec: a.Spec}).IsJob() {
+			continue // each run of a job is a new generation, and a short one never becomes ready
 		}
 		d := a.Spec.Update.Deadline.Std()
 		if d <= 0 {
