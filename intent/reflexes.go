@@ -22,7 +22,13 @@ type Reflex struct {
 	Every     Duration `json:"every,omitempty"` // the least time between two checks of ForChecks; default 1s
 	// Once makes one host act for the whole mesh, one time for each incident. It belongs to a rule about other hosts.
 	Once bool `json:"once,omitempty"`
+	// Tries is how often the rule takes a step without improvement, before it goes on to the next step or gives up; default 2.
+	// With -1 it repeats the last step for as long as the condition holds.
+	Tries int `json:"tries,omitempty" hcl:",nonzero"`
 }
+
+// UnlimitedTries is the value of Reflex.Tries with which a rule never gives up.
+const UnlimitedTries = -1
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,
 // throttle, run, cordon, drain_self, evict, emit, webhook and claim.

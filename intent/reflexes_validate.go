@@ -13,6 +13,8 @@ import (
 // maxLinePattern limits the length of Reflex.Output and Sense.Match, because hosts match them against each line of a log.
 const maxLinePattern = 256
 
+const maxReflexTries = 1000
+
 // actionTargets says for each action whether it takes a target: an app, an event, a URL,
 // a program or an address.
 var actionTargets = map[string]actionTargetRule{
@@ -61,6 +63,9 @@ func (r Reflex) check(f field) {
 	f.at("scope").checkText(r.Scope, syntax.MaxText)
 	f.at("output").checkLinePattern(r.Output)
 	r.checkForChecks(f)
+	if r.Tries < UnlimitedTries || r.Tries > maxReflexTries {
+		f.at("tries").fail("%d is out of bounds; want 1 to %d, or -1 to repeat the last step without end", r.Tries, maxReflexTries)
+	}
 
 	if r.Mode != "" {
 		f.at("mode").checkOneOf(r.Mode, ModeEnforce, ModeObserve)

@@ -76,7 +76,7 @@ const (
 	exhaustedRepeatInterval = time.Minute      // time between two alerts that a rule has acted too often (Exhausted)
 	offRepeatInterval       = 10 * time.Minute // time between two alerts that a rule has given up (Off)
 	refusalRepeatInterval   = time.Minute      // minimum time between two reports that an action is refused for the same reason
-	maxIneffectiveActions   = 2                // after this many ineffective tries of a step, the rule escalates or turns off
+	defaultTries            = 2                // after this many ineffective tries of a step, the rule escalates or turns off
 	crashLoopThreshold      = 5                // exits of a copy in a row after which an operator is alerted
 	peerDistrustDuration    = time.Minute      // how long a host distrusts its view of other hosts after its own process has stalled
 	pauseThreshold          = 2 * time.Second  // a host that was paused for longer than this distrusts its view of other hosts

@@ -118,7 +118,7 @@ func (l *linter) checkUnreachable() {
 			}
 		}
 	}
-	if n := maxIneffectiveActions * (len(r.Rungs) - 1); r.Limit().N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
+	if n := r.triesPerStep() * (len(r.Rungs) - 1); r.Limit().N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
 		l.add(LintUnreachable, false, "limit", fmt.Sprintf("%s comes after %d actions without effect, and %s allows %d",
 			&r.Rungs[len(r.Rungs)-1], n, r.limit, r.limit.N),
 			fmt.Sprintf("allow at least %d, or remove a step", n+1))

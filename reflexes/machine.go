@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
 )
 
@@ -366,7 +367,7 @@ func (m *stateMachine) fireAgain(now Uptime, inst *ruleInstance) {
 	m.queue.markReadyToAct(inst)
 }
 
-// countIneffectiveAction counts an action that brought no improvement. After maxIneffectiveActions of them, the instance
+// countIneffectiveAction counts an action that brought no improvement. After the rule's tries of a step, the instance
 // escalates to the next step or turns off.
 func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 	if m.isStable(now, inst) {
@@ -381,11 +382,12 @@ func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 	inst.tries++
 	step := inst.currentStep()
 	switch {
-	case inst.tries < maxIneffectiveActions:
+	case inst.tries < inst.rule.triesPerStep():
 	case inst.step+1 < len(inst.rule.Rungs):
 		inst.step++
 		inst.tries = 0
 	case step.restartsExitedCopy, step.stopsExitedCopy, step.op.leased, step.op.class == ClassTell: // these actions disrupt nothing, so the rule stays on
+	case inst.rule.source.Tries == intent.UnlimitedTries:
 	case inst.targetAbsent: // the action had nothing to act on, so it has not failed
 	case inst.rule.firesOnEachEvent(): // the rule is meant to fire on every event, so firing again is no sign of failure
 	default:

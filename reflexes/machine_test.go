@@ -123,3 +123,26 @@ func TestRuleBacksOffAfterRestartsThatItDidNotCause(t *testing.T) {
 		}
 	}
 }
+
+func TestTriesSayWhenARuleLeavesAStep(t *testing.T) {
+	for _, c := range []struct {
+		tries, act            string
+		wantSignals, wantRuns int
+		givesUp               bool
+	}{
+		{"1", `[signal("web", "SIGHUP"), run("/bin/fix")]`, 1, 1, true},
+		{"5", `[run("/bin/fix")]`, 0, 5, true},
+		{"-1", `[signal("web", "SIGHUP"), run("/bin/fix")]`, 2, 28, false},
+	} {
+		h := newHost(t, "1", compile(t, "reflex \"r\" {\n when = \"host.memory.available_ratio < 0.05\"\n act = "+c.act+
+			"\n cooldown = \"2m\"\n tries = "+c.tries+"\n}"))
+		h.facts = memory(0.01)
+		count := map[string]int{}
+		for _, act := range h.pass(time.Hour) {
+			count[act.Do.Op]++
+		}
+		if isOff := h.e.Explain(h.now, "r")[0].State == "off"; count["signal"] != c.wantSignals || count["run"] != c.wantRuns || isOff != c.givesUp {
+			t.Errorf("tries = %s: actions %v, off %t", c.tries, count, isOff)
+		}
+	}
+}

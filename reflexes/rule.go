@@ -80,6 +80,14 @@ func (r *Rule) Limit() RateLimit {
 	return r.limit
 }
 
+// triesPerStep returns how often the rule takes a step without improvement before it leaves that step.
+func (r *Rule) triesPerStep() int {
+	if r.source.Tries > 0 {
+		return r.source.Tries
+	}
+	return defaultTries
+}
+
 // Compiler compiles reflexes to rules. It is immutable and expensive to create.
 type Compiler struct {
 	vars *expr.Vars

@@ -66,6 +66,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "private_ranges", Fields: []string{"state.NetworkSettings.Private"}},
 	{Level: WriterLevel, Name: "for_checks of a reflex", Fields: []string{"intent.Reflex.ForChecks", "intent.Reflex.Every"}},
 	{Level: WriterLevel, Name: "once of a reflex", Fields: []string{"intent.Reflex.Once", "state.Command.PeerHandled", "state.Reflex.HandledPeers"}},
+	{Level: WriterLevel, Name: "tries of a reflex", Fields: []string{"intent.Reflex.Tries"}},
 	{Level: WriterLevel, Name: "match of a sense", Fields: []string{"intent.Sense.Match"}},
 	{Level: WriterLevel, Name: "an action on the units that a pattern matches", form: formOf(intent.Reflex.ActsOnMatchedUnits)},
 	{Level: WriterLevel, Name: "unit.uptime_seconds", form: formOfVariable("unit.uptime_seconds")},

@@ -373,6 +373,7 @@ app "all" {
     for_checks = "5/10"
     every     = "5s"
     once      = true
+    tries     = 3
     local_repair = true
     act = [
       [throttle("all", { cpu = "50%" }), signal("all", "SIGHUP")], run("/bin/hook", "a", "b"), drain_self(),

@@ -364,6 +364,7 @@ reflex "gone" {
   for_checks = "5/10"
   every      = "5s"
   once       = true
+  tries      = -1
 }
 
 sense "warm" {

@@ -94,8 +94,8 @@ func outcome(lines, known []string) string {
 			problems.Problems[i].Why = clip.Runes(strings.Replace(p.Why, "no_backup, ", "", 1), 301)
 		}
 		return takesList.ReplaceAllStringFunc(fmt.Sprintln(problems.Problems), func(list string) string {
-			list = strings.Replace(list, ", keep_first, file, owner, mode", "", 1) // later fields of a volume, whose names other blocks have too
-			list = strings.Replace(list, ", for_checks, every, once", "", 1)       // likewise of a reflex
+			list = strings.Replace(list, ", keep_first, file, owner, mode", "", 1)  // later fields of a volume, whose names other blocks have too
+			list = strings.Replace(list, ", for_checks, every, once, tries", "", 1) // likewise of a reflex
 			return fmt.Sprint(slices.DeleteFunc(strings.Fields(strings.ReplaceAll(list, ",", "")), func(name string) bool { return !slices.Contains(known, name) }))
 		})
 	}

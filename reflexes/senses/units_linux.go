@@ -64,7 +64,7 @@ func (u *Units) Name() string { return "units" }
 func (u *Units) Vars() []reflexes.VarID { return unitVars[:] }
 
 // setDependentRules implements dependentRulesSetter.
-func (u *Units) setDependentRules(rules []*reflexes.Rule, others bool) {
+func (u *Units) setDependentRules(rules []*reflexes.Rule, others bool) { //nolint:unparam // Set passes true through the interface
 	if old := u.wanted.Load(); old.others != others || !slices.Equal(old.rules, rules) {
 		u.wanted.Store(newUnitNeeds(rules, others))
 		wake(u.needsChanged)

@@ -50,7 +50,7 @@ var allowedFields = map[string]string{
 	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate Order MinReady",
 	"Apps.Disconnect":     "Policy Grace",
 	"Apps.Stop":           "Signal Grace Delay",
-	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output ForChecks Every Once",
+	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output ForChecks Every Once Tries",
 	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedTokenPermissions
 	"Apps.Routes":         "Path Port Clients Redirect Sticky",
 }

@@ -137,7 +137,10 @@ or APP/NAME. No leader is needed.`,
 }
 
 func showReflex(c *cli, r api.LocalReflex) {
-	d, consent := r.Declared, ""
+	d, consent, tries := r.Declared, "", ""
+	if d.Tries != 0 {
+		tries = fmt.Sprint(d.Tries)
+	}
 	if d.LocalRepair {
 		consent = "local_repair"
 	}
@@ -146,7 +149,7 @@ func showReflex(c *cli, r api.LocalReflex) {
 		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"for_checks", d.ForChecks}, {"every", durationOrEmpty(d.Every)},
 		{"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
 		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)},
-		{"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
+		{"tries", tries}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
 		{"stage", phrase.Printable(r.Stage)}, {"error", phrase.Printable(r.Error)},
 	} {
 		if line[1] != "" {
