@@ -359,8 +359,8 @@ var variableRows = []variableRow{
 const subjectShell = `
 order() { echo "$1" >/srv/cases/$N-own.order; kill -USR2 "$PID"; }
 unit_file() {
-	printf '[Service]\nExecStart=/usr/bin/python3 -IS /opt/subject.py %s\nRestart=on-abort\nCPUQuota=25%%\nMemoryMax=100M\n' "$1" >"$2"
-	printf '[Install]\nWantedBy=multi-user.target\n' >>"$2"
+	printf '[Service]\nExecStart=/usr/bin/python3 -IS /opt/subject.py %s\nRestart=on-abort\n' "$1" >"$2"
+	printf 'CPUAccounting=yes\nCPUQuota=25%%\nMemoryMax=100M\n[Install]\nWantedBy=multi-user.target\n' >>"$2"
 }
 enabled()  { disabled $1; systemctl enable --no-reload $1; systemctl start $1; }
 disabled() { unit_file $1 /usr/lib/systemd/system/$1.service; }

@@ -214,7 +214,11 @@ func (lab ruleLab) try(cases []*ruleCase) {
 	lab.checkWhoActed("with the fault", cases, true)
 }
 
-func (c *ruleCase) hasLastingFault() bool { return c.variable.fault != "" && !c.firesOnEvents() }
+// hasLastingFault reports whether a trial during a freeze can see the fault. A freeze holds back no notification, and after
+// that a rule with once = true has nothing left to do.
+func (c *ruleCase) hasLastingFault() bool {
+	return c.variable.fault != "" && !c.firesOnEvents() && (!c.scope.once || c.action.op == "run")
+}
 
 // createTargets creates the units, links, disks, programs and apps of the cases, and waits for their processes.
 func (lab ruleLab) createTargets(cases []*ruleCase) {
