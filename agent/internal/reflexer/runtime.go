@@ -320,6 +320,9 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments state.HostAssignments)
 func (r *Runtime) MuteRulesDuringDeploy(assignments state.HostAssignments) {
 	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
+		if a.Placement.Ended != nil {
+			continue // the placement only records the end of the copy's single run, and rules must still see that exit
+		}
 		if !r.history.noteGeneration(id, a.Placement.Generation) || (state.App{Spec: a.Spec}).IsJob() {
 			continue // each run of a job is a new generation, and a short one never becomes ready
 		}
