@@ -166,8 +166,9 @@ func (c *ruleCase) appText() (text string) {
 		if strings.Contains(more, withPort) {
 			port = `, "${port.http}"`
 		}
+		// Rules wait for a deploy until its deadline. With an hour, a wait without a deploy fails the test.
 		const format = "app %q {\n %s\n run { command = [\"/usr/bin/python3\", \"-IS\", \"/opt/subject.py\", %[1]q%[3]s] }\n" +
-			" update {\n healthy_for = \"200ms\"\n parallel = 2\n }\n stop { grace = \"2s\" }\n %[4]s\n}\n"
+			" update {\n healthy_for = \"200ms\"\n parallel = 2\n deadline = \"1h\"\n }\n stop { grace = \"2s\" }\n %[4]s\n}\n"
 		text += fmt.Sprintf(format, name, place, port, more)
 	}
 

@@ -266,7 +266,7 @@ var variableRows = []variableRow{
 
 	measuredBetween(reflexes.AppCopies, "1", "2"),
 	{id: reflexes.AppReadyRatio, when: "app.ready_ratio < 1", app: withCheck, fault: fail},
-	{id: reflexes.AppRunning, when: "!app.running", app: neverRestart, fault: exit, process: processEnds},
+	{id: reflexes.AppRunning, when: "!app.running", app: neverRestart, fault: exit, process: processEnds, inEachDraw: true},
 	{id: reflexes.AppReady, when: "!app.ready", app: withCheck, fault: fail},
 	{id: reflexes.AppRestarts, when: "app.restarts > 0", fault: exit, process: processIsReplaced},
 	measuredBetween(reflexes.AppUptime, "0", "3600"),
