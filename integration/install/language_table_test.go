@@ -53,7 +53,7 @@ var forms = []string{"", "", `for = "2s"`, "for_checks = \"2/3\"\n every = \"1s\
 // unusedUnitForms are the ways in which a unit is installed but not in use; see subjectShell.
 var unusedUnitForms = []string{"disabled", "alias", "linked", "static", "masked"}
 
-// The hosts are Debian 12 with a cpu controller, twice, and Debian 13 with control groups of version 2.
+// The hosts are Debian 12 twice, and Debian 13. The first two can limit CPU time, and the third can measure that of a unit.
 var (
 	onDebian12 = []int{0, 1}
 	onDebian13 = []int{2}
@@ -86,7 +86,7 @@ var actionRows = []actionRow{
 	{op: "throttle", call: `throttle("unit:$N-aim.service", { cpu = "7%" })`, aim: unitTarget, isDone: isThrottled, on: onDebian12},
 	{op: "run", call: `run("/usr/bin/touch", "$D/ran")`, isDone: hasRunCommand},
 	{op: "run", call: `run("/usr/bin/touch", "$D/ran", { user = "root" })`, isDone: hasRunCommand},
-	{op: "emit", call: `emit("$N", "warning")`, isDone: isNamedInNotification},
+	{op: "emit", call: `emit("$N", "critical")`, isDone: isNamedInNotification}, // notify sends no second warning about a rule
 	postAction,
 	{op: "claim", call: `claim("$ADDRESS/24")`, isDone: hasAddress, byLeader: true},
 	{op: "evict", call: "evict()", isDone: hasLostProcess, byLeader: true, movesApps: true},
@@ -137,7 +137,7 @@ func isNamedInNotification(c *ruleCase, h *host) bool {
 	for _, receiver := range c.hosts {
 		messages += receiver.read("/srv/messages")
 	}
-	return regexp.MustCompile("Reflex " + c.name + " reports a warning on [^.]*" + h.Name).MatchString(messages)
+	return regexp.MustCompile("Reflex " + c.name + " reports a critical incident on [^.]*" + h.Name).MatchString(messages)
 }
 
 func hasAddress(c *ruleCase, h *host) bool {
@@ -326,8 +326,8 @@ var variableRows = []variableRow{
 	measuredBetween(reflexes.UnitUptime, "0", "3600"),
 	{id: reflexes.UnitMemBytes, when: "unit.mem_bytes > 50MiB", fault: leak},
 	{id: reflexes.UnitMemRatio, when: "unit.mem_ratio > 0.5", fault: leak},
-	{id: reflexes.UnitCPUCores, when: "unit.cpu_cores > 0.02", fault: spin},
-	{id: reflexes.UnitCPURatio, when: "unit.cpu_ratio > 0.08", fault: spin},
+	{id: reflexes.UnitCPUCores, when: "unit.cpu_cores > 0.02", fault: spin, on: onDebian13},
+	{id: reflexes.UnitCPURatio, when: "unit.cpu_ratio > 0.08", fault: spin, on: onDebian13},
 
 	{id: reflexes.SenseValue, when: "sense.$N.value > 5", probe: "test -e $D/fault && echo 9 || echo 1", fault: "touch $D/fault"},
 	{id: reflexes.SenseText, when: "sense.$N.text != 'good'", probe: "test -e $D/fault && echo bad || echo good", fault: "touch $D/fault"},
@@ -360,7 +360,7 @@ const subjectShell = `
 order() { echo "$1" >/srv/cases/$N-own.order; kill -USR2 "$PID"; }
 unit_file() {
 	printf '[Service]\nExecStart=/usr/bin/python3 -IS /opt/subject.py %s\nRestart=on-abort\n' "$1" >"$2"
-	printf 'CPUAccounting=yes\nCPUQuota=25%%\nMemoryMax=100M\n[Install]\nWantedBy=multi-user.target\n' >>"$2"
+	printf 'CPUQuota=25%%\nMemoryMax=100M\n[Install]\nWantedBy=multi-user.target\n' >>"$2"
 }
 enabled()  { disabled $1; systemctl enable --no-reload $1; systemctl start $1; }
 disabled() { unit_file $1 /usr/lib/systemd/system/$1.service; }

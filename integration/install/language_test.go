@@ -199,10 +199,14 @@ func (lab ruleLab) try(cases []*ruleCase) {
 
 	// A freeze holds the repairs back, so that reflex try finds the lasting faults.
 	lasting := slices.DeleteFunc(slices.Clone(cases), func(c *ruleCase) bool { return !c.hasLastingFault() })
-	lab.ganglion("freeze", "--for", "1h")
+	for _, h := range lab.hosts { // a host hears only later of another's freeze
+		h.command("freeze")
+	}
 	lab.provoke(lasting)
 	lab.awaitPredictions("with the fault", lasting, (*ruleCase).predictFault)
-	lab.ganglion("thaw")
+	for _, h := range lab.hosts {
+		h.command("thaw")
+	}
 	lab.provoke(slices.DeleteFunc(slices.Clone(cases), (*ruleCase).hasLastingFault))
 
 	cases = lab.awaitEach("has not acted", cases, nil, func(c *ruleCase) error {

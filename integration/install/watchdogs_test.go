@@ -224,8 +224,12 @@ func (w *watchdogLab) startOfGame() time.Duration {
 // checkAgeAtRestart waits for the restart of game. The journal has each start, so a second restart cannot hide an early one.
 func (w *watchdogLab) checkAgeAtRestart() {
 	w.awaitNewProcess(w.server, "game")
-	starts := strings.Count(w.server.must("journalctl", "--unit", "game"), "Started game")
-	if lived := w.startOfGame() - w.gameStarted; starts < 2 || lived < time.Duration(starts-1)*gameAge {
+	var starts int
+	waittest.Until(w, "the restart of game in the journal", func() bool {
+		starts = strings.Count(w.server.must("journalctl", "--unit", "game"), "Started game")
+		return starts >= 2
+	})
+	if lived := w.startOfGame() - w.gameStarted; lived < time.Duration(starts-1)*gameAge {
 		w.Errorf("game has been started %d times within %v, want one restart for each %v", starts, lived, gameAge)
 	}
 }
