@@ -25,6 +25,8 @@ func LintUnworkable(r *Rule, declared intent.Intents) []Finding {
 				if n == 0 { // an earlier action of a nested list may start the process
 					l.checkProcessRuns(part)
 				}
+			case "restart":
+				l.checkCopyMayRunAgain(part, declared)
 			case "evict":
 				l.checkAppCanMove(part, declared)
 			}
@@ -39,6 +41,8 @@ type restriction struct {
 	why, fix string
 }
 
+func unrestricted(variableRef) restriction { return restriction{} }
+
 func neverKnown(why, fix string) restriction {
 	return restriction{func(Value) bool { return true }, why, fix}
 }
@@ -51,7 +55,7 @@ func neverOneOf(values ...Value) func(Value) bool {
 func (l *linter) checkConditionCanHold(declared intent.Intents) {
 	r := l.rule
 	restrictionOf := func(ref variableRef) restriction { return r.restrictionOf(ref, declared) }
-	if !canHold(r.when, func(variableRef) restriction { return restriction{} }) {
+	if !canHold(r.when, unrestricted) {
 		l.add(LintNever, !r.Observe, "when", "it can never hold", "compare with a value that can occur; a count of single events is at least 1")
 		return
 	}
@@ -152,20 +156,35 @@ var valuesWithoutProcess = map[VarID][]Value{
 	UnitSub:    {Text("failed"), Text("dead"), Text("exited")},
 }
 
-// checkProcessRuns finds a signal or a throttle for the rule's own target, if the condition says that its process has ended.
-func (l *linter) checkProcessRuns(step *Rung) {
-	r := l.rule
+// actsOnEndedProcess reports whether a step acts on the rule's own target, and the condition holds only when the process of
+// that target has ended.
+func (r *Rule) actsOnEndedProcess(step *Rung) bool {
 	if own := (Target{r.Scope, r.pattern}); step.resolveActionTarget(own) != own {
-		return
+		return false
 	}
-
+	if r.FiresOnEvents() && slices.Contains([]VarID{ExitCount, UnitFailures, UnitAutoRestarts}, r.edgeCounters[0]) {
+		return true
+	}
 	whileRunning := func(ref variableRef) restriction {
 		return restriction{excludes: neverOneOf(valuesWithoutProcess[ref.id]...)}
 	}
-	firesOnExit := r.FiresOnEvents() && slices.Contains([]VarID{ExitCount, UnitFailures, UnitAutoRestarts}, r.edgeCounters[0])
-	if firesOnExit || len(l.found) == 0 && !canHold(r.when, whileRunning) {
+	return canHold(r.when, unrestricted) && !canHold(r.when, whileRunning)
+}
+
+// checkProcessRuns finds a signal or a throttle for a process that has ended.
+func (l *linter) checkProcessRuns(step *Rung) {
+	if r := l.rule; r.actsOnEndedProcess(step) {
 		l.add(LintNever, true, r.fieldPathOfStep(step), fmt.Sprintf("%s needs a process, and the condition holds only when the %s has none", step.Do.Op, r.Scope),
 			"restart() it, or write a condition that holds while it runs")
+	}
+}
+
+// checkCopyMayRunAgain finds the restart of an ended copy whose app runs each copy only once.
+func (l *linter) checkCopyMayRunAgain(step *Rung, declared intent.Intents) {
+	r := l.rule
+	if app, isDeclared := findApp(declared, r.pattern); isDeclared && app.RunsOnce() && r.actsOnEndedProcess(step) {
+		l.add(LintNever, true, r.fieldPathOfStep(step), "a copy of app "+app.Name+" that has ended never runs again, because its restart.limit is 0",
+			"remove that limit, and stop() the copy after the exits that are final")
 	}
 }
 

@@ -30,6 +30,10 @@ app "plain" {
   per_host = true
   run { command = ["plain"] }
 }
+app "single" {
+  run { command = ["single"] }
+  restart { limit = 0 }
+}
 sense "probe" { command = ["/bin/true"] }
 sense "conf" { files = ["/etc/conf"] }
 sense "news" { events = ["user.news.>"] }
@@ -149,6 +153,8 @@ func TestRulesThatCanNeverWorkAreRefusedWithARemedy(t *testing.T) {
 		{"copy:web", "exit.code == 1", `signal("web", "SIGHUP")`, "signal needs a process"},
 		{"copy:web", "exit.code == 1", `signal("plain", "SIGHUP")`, ""},
 		{"copy:web", "!app.ready", hup, ""},
+		{"copy:single", "exit.code == 1", "restart()", "never runs again, because its restart.limit is 0; remove that limit"},
+		{"copy:single", "app.mem_bytes > 1GiB", "restart()", ""},
 		{"unit:db.service", "unit.state in ['failed', 'inactive']", `restart(), throttle({ cpu = "50%" })`, "act[1]: throttle needs a process"},
 		{"unit:db.service", "unit.state == 'failed'", `[restart(), throttle({ cpu = "50%" })]`, ""},
 		{"unit:db.service", "unit.state == 'failed' || !sense.probe.ok", hup, ""},
