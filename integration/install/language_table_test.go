@@ -193,7 +193,7 @@ func (r variableRow) onlyOn(hosts []int) variableRow { r.on = hosts; return r }
 
 const (
 	withPort      = "port \"http\" {}\n"
-	withCheck     = withPort + "check \"http\" {\n live = false\n every = \"1s\"\n timeout = \"1m\"\n grace = \"1s\"\n}"
+	withCheck     = withPort + "check \"http\" {\n live = false\n every = \"1s\"\n timeout = \"1m\"\n grace = \"1m\"\n}"
 	withRoute     = withPort + `route "$N.test" { tls = "off" }`
 	withResources = "resources {\n cpu = 0.25\n memory = \"100MiB\"\n}"
 	neverRestart  = "restart { limit = 0 }"
