@@ -47,7 +47,7 @@ func (inst *ruleInstance) countCheck(now Uptime, current expr.Truth) expr.Truth 
 		return expr.False
 	}
 
-	isDue := h.lastAt == 0 || now >= h.lastAt+inst.rule.checkInterval && inst.input.hasNewSamplesSince(h.lastAt, now)
+	isDue := *h == checkHistory{} || now >= h.lastAt+inst.rule.checkInterval && inst.input.hasNewSamplesSince(h.lastAt, now)
 	if isDue && current != expr.Unknown && inst.state != StateActing {
 		h.held = h.held<<1 | uint64(boolToInt(current == expr.True))
 		h.count, h.lastAt = min(h.count+1, inst.rule.quota.Of), now

@@ -86,3 +86,13 @@ func TestEverySpacesTheChecks(t *testing.T) {
 		t.Errorf("a state: runs %+v", h.runs)
 	}
 }
+
+// A rehearsal begins at time 0.
+func TestChangesAtOneInstantAreOneCheck(t *testing.T) {
+	h := newHost(t, "1", compile(t, probeRule("2/3", "")))
+	for _, ok := range []bool{false, true, false} {
+		if firings, _ := h.e.Step(0, []Reading{{Var: SenseOK, Target: Target{ScopeSense, "probe"}, Value: Bool(ok)}}); len(firings) > 0 {
+			t.Fatal("the rule fires after one check")
+		}
+	}
+}
