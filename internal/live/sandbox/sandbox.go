@@ -20,8 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
 
-// MaxProgram is the size of the largest program, in bytes.
-const MaxProgram = 64 << 20
+// MaxProgram is the size of the largest program, in bytes. It must admit ganglion itself, which the demo runs as one.
+const MaxProgram = 96 << 20
 
 // Limits bounds one run.
 type Limits struct {

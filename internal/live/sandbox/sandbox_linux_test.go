@@ -162,7 +162,7 @@ func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 func TestLoadRefusesUnsuitableExecutables(t *testing.T) {
 	foreign := headers()[map[string]string{"amd64": "arm64", "arm64": "amd64"}[runtime.GOARCH]]
 	for want, r := range map[string]io.Reader{
-		"it is larger than 64 MiB": zeros{},
+		"it is larger than 96 MiB": zeros{},
 		"it is a script":           strings.NewReader("#!/bin/sh"),
 		"it is built for linux/a":  bytes.NewReader(foreign),
 	} {
