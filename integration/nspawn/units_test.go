@@ -191,12 +191,12 @@ func TestReflexThrottlesAUnit(t *testing.T) {
 		return fmt.Sprintf("reflex %q {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'active'\"\n  clear = \"unit.state == 'failed'\"\n"+
 			"  act = [throttle({ cpu = \"20%%\" })]\n  cooldown = \"1h\"\n  limit = \"5/1h\"\n}\n", name, unit)
 	}
-	a.apply(rule("slow", "mine.service") + rule("none", "dbus.socket"))
+	a.refuses("throttle needs a service", "apply", "--detach", a.file(rule("none", "dbus.socket")))
+	a.apply(rule("slow", "mine.service"))
 	quota("held back", "20000")
 	a.await("it to be told", func() error {
-		fired, off := a.told("reflex.slow.>", "fired"), a.told("reflex.none.>", "suppressed")
-		if len(fired) != 1 || !strings.Contains(fired[0], `"result":"ok"`) || len(off) == 0 || !strings.Contains(off[0], "only a service") {
-			return fmt.Errorf("fired %v, suppressed %v", fired, off)
+		if fired := a.told("reflex.slow.>", "fired"); len(fired) != 1 || !strings.Contains(fired[0], `"result":"ok"`) {
+			return fmt.Errorf("fired %v", fired)
 		}
 		return nil
 	})
