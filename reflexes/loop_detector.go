@@ -52,8 +52,9 @@ func (d *loopDetector) noteEvent(now Uptime, first bool) {
 	}
 }
 
-// check returns why and until when the next command must wait. ReasonLoop means that it must not run.
-func (d *loopDetector) check(now Uptime) (Reason, Uptime) {
+// holdCommandIfDue begins a hold after a long series, and returns why and until when the next command must wait.
+// ReasonLoop means that it must not run.
+func (d *loopDetector) holdCommandIfDue(now Uptime) (Reason, Uptime) {
 	if d.runs < runsBeforeLoopTest {
 		return ReasonNone, 0
 	}

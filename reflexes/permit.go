@@ -61,7 +61,7 @@ type PermittedAction struct {
 	Absent  bool // the target is not on this host, so send the notifications and do nothing else
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
 	LocalRepair bool
-	Reaction    bool // see Rung.IsReaction
+	Reaction    bool // the step only runs commands or notifies, on a single event
 	Once        bool // the mesh must store the action before it begins; see once.go
 	// Sequence has the actions of a nested list, to be performed in order instead of Do. It is nil for other steps.
 	Sequence []StepAction

@@ -11,9 +11,6 @@ import (
 // reactionInterval is the least time between the starts of two reactions of one rule on a host.
 const reactionInterval = time.Second
 
-// IsReaction reports whether the step only runs commands or notifies, in a rule that fires on single events.
-func (r *Rung) IsReaction() bool { return r.isReaction }
-
 // markReactions finds the rule's reactions.
 func (r *Rule) markReactions() {
 	for i := range r.Rungs {
@@ -75,7 +72,7 @@ func (inst *ruleInstance) checkReactionPace(now Uptime) (Reason, Uptime) {
 	case !inst.reaction.hasNewEvent:
 		return ReasonNone, 0
 	}
-	return inst.reaction.loop.check(now)
+	return inst.reaction.loop.holdCommandIfDue(now)
 }
 
 // noteEventForReaction records an event that triggers the rule. It ends a wait that only a new event can end.

@@ -17,7 +17,8 @@ type Rung struct {
 	text string
 	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
 	restartsExitedCopy bool
-	isReaction         bool // see IsReaction
+	// isReaction is set if the step only runs commands or notifies, in a rule that fires on single events.
+	isReaction bool
 	// stopsExitedCopy is set if the step stops a copy because of its exit. That takes nothing down, and no improvement is
 	// expected of it.
 	stopsExitedCopy bool

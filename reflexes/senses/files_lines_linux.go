@@ -134,7 +134,7 @@ func (l *logFollower) followPath(path string, now time.Time) (opened bool, err e
 	}
 
 	file.path = path
-	if l.began.IsZero() || file.age() > time.Since(l.began)+fileClockStep || slices.Contains(l.closed, file.identity) {
+	if l.began.IsZero() || file.timeSinceCreation() > time.Since(l.began)+fileClockStep || slices.Contains(l.closed, file.identity) {
 		file.moveTo(file.seen.size)
 	} else {
 		file.skipKnownContent(l.marksAt(path), l.buffer)

@@ -83,9 +83,9 @@ func (f *logFile) stat() (isWritten bool, err error) {
 	return f.seen.size != before.size || f.seen.mtime != before.mtime, nil
 }
 
-// age returns the time since the file was created. It is the time since the last write if that is longer, as for a restored
+// timeSinceCreation returns the time since the file was created. It is the time since the last write if that is longer, as for a restored
 // file, or if the file system records no creation.
-func (f *logFile) age() time.Duration {
+func (f *logFile) timeSinceCreation() time.Duration {
 	age := time.Since(time.Unix(f.seen.mtime.Unix()))
 	if !f.identity.created.IsZero() {
 		age = max(age, time.Since(f.identity.created))

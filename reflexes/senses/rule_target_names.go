@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -35,15 +36,7 @@ func (n *ruleTargetNames) setDependentRules(rules []*reflexes.Rule, _ bool) {
 		return
 	}
 	n.names = names
-	wake(n.changed)
-}
-
-// wake signals a channel of capacity 1 without blocking.
-func wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wakeup.Send(n.changed)
 }
 
 // currentNames returns the sorted names of the targets that rules refer to explicitly. The caller must not modify them.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -67,7 +68,7 @@ func (u *Units) Vars() []reflexes.VarID { return unitVars[:] }
 func (u *Units) setDependentRules(rules []*reflexes.Rule, others bool) { //nolint:unparam // Set passes true through the interface
 	if old := u.wanted.Load(); old.others != others || !slices.Equal(old.rules, rules) {
 		u.wanted.Store(newUnitNeeds(rules, others))
-		wake(u.needsChanged)
+		wakeup.Send(u.needsChanged)
 	}
 }
 
@@ -202,7 +203,7 @@ func (u *unitWatchState) applyNewJob(s *dbus.Signal) {
 	for _, name := range u.table.namesOf(realName) {
 		if unit := u.table.units[name]; unit != nil && unit.isDown() {
 			unit.unconfirmed = true
-			wake(u.confirm)
+			wakeup.Send(u.confirm)
 		}
 	}
 }
@@ -232,7 +233,7 @@ func (u *unitWatchState) applyChangedProperties(s *dbus.Signal) {
 			continue
 		}
 		if unit.applySignal(status, time.Duration(activeSince)*time.Microsecond, u.table.listed); unit.unconfirmed {
-			wake(u.confirm)
+			wakeup.Send(u.confirm)
 		} else {
 			u.appendChanges(name, unit)
 		}

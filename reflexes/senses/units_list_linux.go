@@ -13,6 +13,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -79,7 +80,7 @@ func (u *unitWatchState) confirmUnits(ctx context.Context) error {
 	if len(realNames) == 0 {
 		return nil
 	}
-	wake(u.confirm) // for the next batch
+	wakeup.Send(u.confirm) // for the next batch
 	loaded, laterSignals, err := u.listUnits(ctx, append(realNames, shutdownTarget))
 	if err != nil {
 		return err

@@ -118,13 +118,7 @@ func verdictText(rule api.TrialRule, t api.TargetTrial, unable bool) string {
 	case api.VerdictNoTarget:
 		return "nothing to act on: " + t.Why
 	case api.VerdictAwaitsEvent:
-		switch {
-		case rule.Reflex.Mode == intent.ModeObserve:
-			return "would report " + t.Action + " at the next event, because it only observes"
-		case unable:
-			return "the next event would fire the rule, but it cannot act"
-		}
-		return "would " + t.Action + " at the next event"
+		return nextEventText(rule.Reflex, t.Action, unable)
 	case api.VerdictUnknown:
 		return "would not act: a value is not known"
 	case api.VerdictWell:
@@ -141,13 +135,29 @@ func verdictText(rule api.TrialRule, t api.TargetTrial, unable bool) string {
 	case api.VerdictFrozen:
 		return "would " + t.Action + " once the freeze ends"
 	}
-	if rule.Reflex.For > 0 {
-		return "would " + t.Action + " after " + rule.Reflex.For.String()
+	return "would " + t.Action + " " + actionTimeText(rule.Reflex)
+}
+
+// nextEventText says what a rule would do at its next event.
+func nextEventText(rule intent.Reflex, action string, unable bool) string {
+	switch {
+	case rule.Mode == intent.ModeObserve:
+		return "would report " + action + " at the next event, because it only observes"
+	case unable:
+		return "the next event would fire the rule, but it cannot act"
 	}
-	if rule.Reflex.ForChecks != "" {
-		return "would " + t.Action + " once the condition has held in " + rule.Reflex.ForChecks + " checks"
+	return "would " + action + " at the next event"
+}
+
+// actionTimeText says when a rule whose condition holds would act.
+func actionTimeText(rule intent.Reflex) string {
+	switch {
+	case rule.For > 0:
+		return "after " + rule.For.String()
+	case rule.ForChecks != "":
+		return "once the condition has held in " + rule.ForChecks + " checks"
 	}
-	return "would " + t.Action + " now"
+	return "now"
 }
 
 // factText returns a variable and its value as one line.
