@@ -50,7 +50,9 @@ func writeAt(t *testing.T, m *Mesh, hosts []string) (sent, answered time.Duratio
 				Sleep(time.Duration(i) * every)
 				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 				defer cancel()
-				req := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{App(fmt.Sprintf("by-%s-%d", host, i), 1)}}}
+				app := App(fmt.Sprintf("by-%s-%d", host, i), 1)
+				m.ledger.want(app.Name, 1)
+				req := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{app}}}
 				answers <- m.Host(host).PostOnce(ctx, "/v1/apply", rand.Text(), req, nil)
 			}()
 		}

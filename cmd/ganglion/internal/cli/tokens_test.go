@@ -33,7 +33,7 @@ func TestTokenCommands(t *testing.T) {
 }
 
 func TestTokenForSomeAppsIsConfinedUnlessItsMakerSaysOtherwise(t *testing.T) {
-	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		for flags, rights := range map[string]string{
 			"--can write --app web":                  "write web (confined)",
