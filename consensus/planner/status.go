@@ -213,7 +213,7 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Selected = o.Selected.Ports()
 		}
 		if c.isStoppedByUser() && o.State == topology.CopyStopped && !a.IsJob() {
-			o.Why = c.stoppedText()
+			o.Why, cs.StoppedBy = c.stoppedText(), c.stoppedByRule()
 		} else if cs.GaveUp {
 			o.Why += "; it is never restarted; to run it again: " + c.startCommand()
 		}

@@ -284,6 +284,8 @@ type CopyStatus struct {
 	SlowStart bool `json:"slow_start,omitempty"`
 	// GaveUp is true if the copy has failed, and its app says that it is never restarted.
 	GaveUp bool `json:"gave_up,omitempty"`
+	// StoppedBy is the reflex that keeps the copy stopped.
+	StoppedBy string `json:"stopped_by,omitempty"`
 	// Selected lists the role-based ports that this copy serves, for example because a health check found it to be the
 	// primary.
 	Selected []string `json:"selected,omitempty"`

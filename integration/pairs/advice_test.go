@@ -200,6 +200,7 @@ var readingCommands = []string{
 // excusedAdvice lists the kinds whose command no case follows, by the reason.
 var excusedAdvice = map[string][]troubles.Kind{
 	"make replicas and the tests of cli follow it": {troubles.QuorumOnOneHost},
+	"a test of cli follows it":                     {troubles.StoppedByReflex},
 	"it repeats what the mesh does by itself": {
 		troubles.TargetCheck, troubles.BackupLate, troubles.ProofFailed, troubles.ProofSkipped,
 		troubles.NotifyFails, troubles.NoCertificate, troubles.CertificateEnds, troubles.CertificateRenewal,

@@ -123,8 +123,8 @@ func (v Verdict) mainTroubleOrStatusOfApp(st topology.AppStatus) Trouble {
 	case stopped >= 0 && st.State == topology.AppSteady && !IsJob(st):
 		id := st.Copies[stopped].ID
 		t.Why, r = id+" is stopped.", newRemedy("Start it:", "start", id)
-		if strings.HasPrefix(st.Why, id+" ") { // the status names the reflex that has stopped the copy
-			t.Why = st.Why + "."
+		if rule := st.Copies[stopped].StoppedBy; rule != "" {
+			t.Why = id + " was stopped by reflex " + rule + "."
 		}
 	case len(troubles) > 0:
 		first := troubles[0]

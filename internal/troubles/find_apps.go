@@ -284,6 +284,22 @@ func (f troubleFinder) findFailingJob(st topology.AppStatus) []finding {
 	return []finding{f.withDependencyCause(st, t)}
 }
 
+// findStopsByReflexes reports the copies that a reflex has stopped, because only a person starts them again. The stop of a new
+// version is reported as a failed rollout.
+func findStopsByReflexes(st topology.AppStatus) []finding {
+	t := finding{kind: StoppedByReflex, app: st.App}
+	for _, c := range st.Copies {
+		if c.StoppedBy != "" && c.ID != st.FailedCopy {
+			t.names = append(t.names, c.ID)
+			t.why = cmp.Or(t.why, c.ID+" was stopped by reflex "+c.StoppedBy+".")
+		}
+	}
+	if t.names == nil {
+		return nil
+	}
+	return []finding{t}
+}
+
 // findLowSeverityIssues finds the low-severity issues of an app. It checks for a stopped dependency, recent restarts and lost writes.
 // It also checks whether all copies run on the same host.
 func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []finding) {
@@ -294,6 +310,7 @@ func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 		}
 		out = append(out, f.findRestarts(st)...)
 	}
+	out = append(out, findStopsByReflexes(st)...)
 	for _, d := range st.Data {
 		if d.Loss != "" {
 			out = append(out, describeLostWrites(st.App, d))

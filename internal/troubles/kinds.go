@@ -59,6 +59,7 @@ const (
 	RolledBack      Kind = "rolled-back"
 	JobFails        Kind = "job-fails"
 	JobHangs        Kind = "job-hangs"
+	StoppedByReflex Kind = "stopped-by-reflex"
 	NeedsStopped    Kind = "needs-stopped"
 	Restarted       Kind = "restarted"
 	OneHost         Kind = "one-host"
@@ -413,6 +414,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.",
 		Advice: seeHistoryAdvice, Command: "reflex history {RULE}",
+	},
+	{
+		Kind: StoppedByReflex, Level: Warning, Text: "A reflex has stopped {names}.",
+		Advice: "Fix the cause. Then start the app:", Command: "start {app}",
 	},
 	{
 		Kind: ReflexFailed, Level: Warning, Key: reflexKey, Text: "An action of reflex {RULE} has failed on {names}.",

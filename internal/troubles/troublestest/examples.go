@@ -184,6 +184,8 @@ func breakApp(in *troubles.Input, web *topology.AppStatus, kind troubles.Kind, n
 		web.Kind, web.State = intent.KindOnce, topology.AppDegraded
 	case troubles.JobHangs:
 		web.Kind, web.State, web.Skipped = intent.KindSchedule, topology.AppDegraded, 1
+	case troubles.StoppedByReflex:
+		web.Copies = append(web.Copies, topology.CopyStatus{ID: "web/9", Host: "h1", State: topology.CopyStopped, StoppedBy: "bad-settings"})
 	case troubles.NeedsStopped:
 		web.Needs = []string{"db"}
 		in.Apps = append(in.Apps, topology.AppStatus{App: "db", State: topology.AppStopped})

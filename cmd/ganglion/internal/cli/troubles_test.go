@@ -7,8 +7,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/troubles/troublestest"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // Package troublestest also feeds the tests of the page, top, notify and the metrics.
@@ -74,5 +77,22 @@ func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 				t.Errorf("apply ends with %q", &out)
 			}
 		}
+	})
+}
+
+func TestCopyThatAReflexHasStoppedIsAWarningUntilItIsStarted(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		bot := virtual.App("bot", 1)
+		bot.Reflexes = []intent.Reflex{{Name: "config", When: "exit.code == 78", Act: []intent.Action{{Op: "stop"}}}}
+		m.Apply(bot)
+		virtual.Sleep(time.Minute)
+		expect(t, m, 0, "", "", "status --check=warning")
+
+		m.Hosts[0].Kernel().Exit(workload.CopyID{App: "bot"}, 78)
+		virtual.Sleep(time.Minute)
+		expect(t, m, exitFailed, "ganglion start bot", "", "status --check=warning")
+		expect(t, m, 0, "", "", "start bot")
+		expect(t, m, 0, "", "", "status --check=warning")
 	})
 }
