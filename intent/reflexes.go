@@ -31,7 +31,7 @@ type Reflex struct {
 const UnlimitedTries = -1
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,
-// throttle, run, cordon, drain_self, evict, emit, webhook and claim.
+// throttle, run, cordon, mute, drain_self, evict, emit, webhook and claim.
 type Action struct {
 	Op     string            `json:"op"`
 	Target string            `json:"target,omitempty"`

@@ -19,7 +19,7 @@ const maxReflexTries = 1000
 // a program or an address.
 var actionTargets = map[string]actionTargetRule{
 	"restart": targetOptional, "stop": targetOptional, "signal": targetOptional, "throttle": targetOptional,
-	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone,
+	"evict": targetOptional, "drain_self": targetNone, "cordon": targetNone, "mute": targetNone,
 	"run": targetRequired, "emit": targetRequired, "webhook": targetRequired, "claim": targetRequired,
 }
 
@@ -161,7 +161,7 @@ func (a Action) check(f field) {
 	case "throttle":
 		_, err := a.Throttle()
 		args.failIf(err)
-	case "cordon":
+	case "cordon", "mute":
 		args.failIf(a.checkArgNames())
 	case "claim":
 		args.failIf(a.checkArgNames())
@@ -189,6 +189,11 @@ func (a Action) CanActOnUnit() bool {
 func (r Reflex) ActsOnMatchedUnits() bool {
 	pattern, isUnit := strings.CutPrefix(r.Scope, "unit:")
 	return isUnit && strings.Contains(pattern, "*") && slices.ContainsFunc(r.Act, func(a Action) bool { return a.CanActOnUnit() && a.Target == "" })
+}
+
+// Mutes reports whether the rule has the action mute.
+func (r Reflex) Mutes() bool {
+	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "mute" })
 }
 
 // checkRateLimit validates a limit such as "3/10m".

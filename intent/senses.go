@@ -4,6 +4,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -29,6 +30,8 @@ type Sense struct {
 	// Match is a regular expression (RE2). With it, a sense of Files counts the new lines that match instead of the changes.
 	// It follows the rotation of the files, and needs the same consent as a command.
 	Match string `json:"match,omitempty"`
+	// Unit is a systemd unit. Command runs only while that unit is active; at other times the sense's variables are unknown.
+	Unit string `json:"unit,omitempty"`
 }
 
 // Defaults and limits for a user-declared sense (Sense).
@@ -73,8 +76,8 @@ func (s Sense) checkSenseDeclaration(f field) {
 		f.at("tree").fail("match reads the named files, and no directory; remove tree, and name each log file in files")
 	case len(s.Command) > 0:
 		s.checkCommand(f)
-	case s.Every != 0 || s.Timeout != 0 || s.User != "":
-		f.fail("files and events are reported as they happen: every, timeout and user belong to a command")
+	case s.Every != 0 || s.Timeout != 0 || s.User != "" || s.Unit != "":
+		f.fail("files and events are reported as they happen: every, timeout, user and unit belong to a command")
 	case len(s.Files) > 0:
 		s.checkWatchedPaths(f.at("files"))
 		f.at("match").checkLinePattern(s.Match)
@@ -131,6 +134,9 @@ func (s Sense) checkCommand(f field) {
 	}
 	if s.User != "" && !userForm().MatchString(s.User) {
 		f.at("user").fail("%s is not the name or number of a user", syntax.Quote(s.User))
+	}
+	if s.Unit != "" {
+		f.at("unit").failIf(hostconfig.CheckUnits([]string{s.Unit}))
 	}
 }
 

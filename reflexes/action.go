@@ -54,6 +54,7 @@ var operations = map[string]actionProperties{
 	"emit":       {class: ClassTell},
 	"webhook":    {class: ClassTell, rank: 1},
 	"cordon":     {class: ClassTell, rank: 1}, // disrupts nothing itself, since it only marks the host as unfit; see Engine.CordoningRules
+	"mute":       {class: ClassTell, rank: 1}, // only holds other rules back; see mute_action.go
 	"signal":     {class: ClassA, rank: 2, onApp: true},
 	"throttle":   {class: ClassA, rank: 3, onApp: true},
 	"run":        {class: ClassA, rank: 4, durable: true},

@@ -108,7 +108,7 @@ func NewEngine(c Config) *Engine {
 
 	e.outbox = &outbox{rules: e.rules, journal: e.journal}
 	e.machine = &stateMachine{variables: e.variables, targets: e.targets, journal: e.journal, queue: e.agenda, outbox: e.outbox}
-	e.safeguards = &safeguards{journal: e.journal, targets: e.targets, guard: e.guard, mutes: muteTable{}}
+	e.safeguards = &safeguards{journal: e.journal, targets: e.targets, guard: e.guard, rules: e.rules, mutes: muteTable{}}
 	return e
 }
 
@@ -328,6 +328,7 @@ func (e *Engine) addInstance(now Uptime, s *ruleState, t Target) {
 	e.rules.instances[k] = inst
 
 	e.subscribe(inst)
+	e.syncRestartCount(now, t)
 	inst.input.readings = make([]Reading, 0, len(inst.input.variables))
 	e.restoreInstance(inst, now)
 	e.agenda.queueEvaluation(inst)

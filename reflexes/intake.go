@@ -67,6 +67,9 @@ func (e *Engine) applyReading(now Uptime, reading *Reading) {
 	if v.With == 0 {
 		e.agenda.queueReadersOf(variable)
 	}
+	if reading.Var == UnitState {
+		e.syncRestartCount(now, reading.Target)
+	}
 	e.targets.recordHealthChange(now, variable)
 }
 

@@ -128,6 +128,9 @@ func (l *linter) checkUnreachable() {
 // checkClearCondition finds a "clear" condition that can never hold, or that can hold together with the "when" condition.
 func (l *linter) checkClearCondition() {
 	r := l.rule
+	if r.mutes() && strings.TrimSpace(r.source.Clear) == "false" {
+		return // the mute is meant to last until a reset
+	}
 	if l.isAlways(expr.False, r.clear) {
 		l.add(LintUnreachable, false, "clear", "it can never hold: the incident is never over", "compare with a value that can occur, or leave clear out")
 		return
@@ -249,6 +252,9 @@ func (l *linter) checkConflictingSteps() {
 
 // checkConflictingRules finds two rules whose actions undo each other.
 func (l *linter) checkConflictingRules(a, b *Rule) {
+	if a.mutes() != b.mutes() {
+		return // one holds the other back
+	}
 	for i := range a.Rungs {
 		for j := range b.Rungs {
 			x, y := &a.Rungs[i], &b.Rungs[j]

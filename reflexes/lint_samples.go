@@ -21,8 +21,13 @@ const maxTotalCombinations = 1 << 19
 // varAssignment assigns a value to each variable.
 type varAssignment [len(varTable)]Value
 
-// Value implements expr.VariableValues.
-func (v *varAssignment) Value(i int) Value { return v[varIDAtIndex(i)] }
+// Value implements expr.VariableValues. The variables of named senses have indexes beyond the table, and are unknown.
+func (v *varAssignment) Value(i int) Value {
+	if id := int(varIDAtIndex(0)) + i; id < len(v) {
+		return v[id]
+	}
+	return Value{}
+}
 
 // formatAsExample formats the values of the variables that two rules share, as an example for a finding.
 func (v *varAssignment) formatAsExample(excluded map[VarID]bool, ids []VarID) string {
@@ -50,8 +55,7 @@ func (l *linter) isAlways(expected expr.Truth, c *expr.Condition) bool {
 
 // tryCombinations evaluates the conditions for each combination of sample values, and passes the results to the callback.
 // The callback can stop the search by returning false. All conditions see the same value of a variable, unless the variable
-// is marked as independent. If there are too many combinations, or a condition names a sense, none is tried, and only then is
-// the result false.
+// is marked as independent. If there are too many combinations, none is tried, and only then is the result false.
 func (l *linter) tryCombinations(conditions []*expr.Condition, independent map[VarID]bool, visit func([]expr.Truth, *varAssignment) bool) bool {
 	type slot struct {
 		id     VarID
@@ -71,7 +75,6 @@ func (l *linter) tryCombinations(conditions []*expr.Condition, independent map[V
 			variable := variableAt(c, n)
 			switch id := variable.id; {
 			case variable.sense != "":
-				return false // a varAssignment has one value for each variable, and not one for each sense
 			case independent[id]:
 				add(id, i, c)
 			case !slices.ContainsFunc(slots, func(s slot) bool { return s.id == id }):

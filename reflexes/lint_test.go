@@ -104,6 +104,15 @@ func TestLintGivesExampleValuesForAConflict(t *testing.T) {
 	}
 }
 
+func TestRulesThatExcludeEachOtherDoNotFightBecauseOfANamedSense(t *testing.T) {
+	stop := rule("leader.known && sense.load.value > 10", `stop("web")`, "")
+	for when, fights := range map[string]int{"!leader.known": 0, "!sense.probe.ok": 1} {
+		if found := Lint(compile(t, stop+"\n"+strings.Replace(rule(when, `restart("web")`, ""), `"r"`, `"s"`, 1))); len(found) != fights {
+			t.Errorf("%s: found %+v", when, found)
+		}
+	}
+}
+
 // Lint takes bounded time on many conditions that are expensive to check.
 func TestLintLimitsItsWorkOnManyExpensiveConditions(t *testing.T) {
 	one := compile(t, rule("host.load.per_core > 1 && host.cpu.busy_ratio > 0.1 && host.swap.used_ratio "+

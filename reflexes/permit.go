@@ -294,7 +294,7 @@ func (e *Engine) ShouldAnnounceFiringRules() bool {
 }
 
 // Reset returns a rule to its initial state for one target, at an operator's request. It also clears the back-off of the
-// object that the rule acts on.
+// object that the rule acts on, and the count of restarts that the rule reads.
 func (e *Engine) Reset(now Uptime, rule string, t Target) bool {
 	now = e.advanceClock(now)
 	inst := e.rules.instances[instanceKey{rule, t}]
@@ -304,6 +304,7 @@ func (e *Engine) Reset(now Uptime, rule string, t Target) bool {
 	if inst.actionTarget != nil {
 		inst.actionTarget.streak, inst.actionTarget.nextAllowed = 0, 0
 	}
+	e.forgetUnitRestarts(inst)
 	e.machine.reset(now, inst)
 	e.evaluate(now)
 	return true

@@ -49,6 +49,7 @@ const (
 	ReasonNotLeader          // the rule has once = true, and this host does not lead
 	ReasonHandled            // the rule has once = true, and has acted on this incident
 	ReasonReporting          // gossip calls the peer failed, but the leader has lately had its report
+	ReasonMutedByRule        // another rule has the action mute(), and an incident on the unit
 )
 
 var reasonTexts = [...]string{
@@ -94,6 +95,7 @@ var reasonTexts = [...]string{
 	ReasonNotLeader:   "only the leader acts",
 	ReasonHandled:     "the rule has acted on this incident",
 	ReasonReporting:   "the host may still be reporting to the leader",
+	ReasonMutedByRule: "another rule mutes the unit",
 }
 
 // String returns the text that users see for the reason.

@@ -42,7 +42,8 @@ func (m *stateMachine) refuseAction(now Uptime, inst *ruleInstance, reason Reaso
 		return // no separate report: the operator is already alerted periodically about this rule
 	}
 
-	reportOnce := reason == ReasonRequested || reason == ReasonDeploying || reason == ReasonOwnAct || reason == ReasonDepth || reason == ReasonLease
+	reportOnce := reason == ReasonRequested || reason == ReasonDeploying || reason == ReasonOwnAct || reason == ReasonDepth || reason == ReasonLease ||
+		reason == ReasonMutedByRule
 	if reason == inst.refusal && (reportOnce || timeSince(now, inst.reportedAt) < refusalRepeatInterval) {
 		return
 	}
@@ -57,7 +58,7 @@ func (m *stateMachine) refuseAction(now Uptime, inst *ruleInstance, reason Reaso
 			o.Detail = ts.actor.rule.Name
 		}
 	}
-	if reason == ReasonTokens || reason == ReasonDeadMan || reason == ReasonLease || reason == ReasonCorrelated {
+	if reason == ReasonTokens || reason == ReasonDeadMan || reason == ReasonLease || reason == ReasonCorrelated || reason == ReasonMutedByRule {
 		o.Detail = inst.refusalDetail
 	}
 	m.outbox.emit(o)

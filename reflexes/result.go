@@ -118,6 +118,7 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 		return
 	}
 
+	e.countUnitRestarts(now, inst)
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	if r == Failed {
 		inst.failure = inst.currentStep().text + " failed: " + clip.To(detail, maxDetail)

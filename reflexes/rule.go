@@ -128,6 +128,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b.resolveSteps()
 	b.rule.markReactions()
 	b.checkCordon(r)
+	b.checkMute(r)
 	b.checkOnce()
 	b.setLimits(r)
 	b.listNeededVariables()
@@ -189,6 +190,9 @@ func (b *ruleBuilder) listNeededVariables() {
 	}
 	if len(r.units) > 0 || r.PatternOfUnitsInUse() != "" {
 		r.reads = append(r.reads, UnitInUse)
+	}
+	if slices.Contains(r.reads, UnitRestarts10m) {
+		r.reads = append(r.reads, UnitState) // see syncRestartCount
 	}
 	if id, ok := variableThatFindsTargets[r.Scope]; ok && !slices.ContainsFunc(r.reads, func(read VarID) bool { return read.Info().Scope == r.Scope }) {
 		r.reads = append(r.reads, id)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
@@ -173,7 +174,7 @@ func (r *Rule) WithoutStepsAbove(keep ActionClass, why string) *Rule {
 
 	alerts := Rung{op: operations["emit"]}
 	for _, step := range r.Rungs {
-		alerts.Tell = append(alerts.Tell, slices.DeleteFunc(slices.Clone(step.Tell), isCordon)...)
+		alerts.Tell = append(alerts.Tell, slices.DeleteFunc(slices.Clone(step.Tell), func(a intent.Action) bool { return isCordon(a) || isMute(a) })...)
 		if step.op.class == ClassTell || step.op.class > keep {
 			continue
 		}

@@ -11,6 +11,7 @@ type safeguards struct {
 	journal *journal
 	targets *actionTargetTable
 	guard   *falseAlarmGuard
+	rules   *ruleSet
 
 	mutes       muteTable
 	hostActions rateWindow // the recent actions that count against hostLimit
@@ -32,6 +33,10 @@ func (sg *safeguards) checkLocalLimits(now Uptime, inst *ruleInstance, ts *targe
 	}
 	if r, until := sg.mutes.findActiveMute(now, inst, ts.target); r != ReasonNone {
 		return r, until
+	}
+	if rule := sg.findMutingRule(now, inst); rule != "" {
+		inst.refusalDetail = rule
+		return ReasonMutedByRule, now + settleTime
 	}
 
 	if settled := inst.lastEdgeAt + inst.rule.holdFor; inst.lastEdgeAt != unset && now < settled {

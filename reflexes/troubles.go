@@ -183,7 +183,7 @@ func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 func (inst *ruleInstance) noteBlocked(now Uptime, reason Reason) {
 	switch reason {
 	case ReasonAsking, ReasonListening, ReasonPaced:
-	case ReasonRequested, ReasonDeploying, ReasonOwnAct, ReasonDepth, ReasonMuted, ReasonCooldown, ReasonNeedless, ReasonLease, ReasonOver:
+	case ReasonRequested, ReasonDeploying, ReasonOwnAct, ReasonDepth, ReasonMuted, ReasonMutedByRule, ReasonCooldown, ReasonNeedless, ReasonLease, ReasonOver:
 		inst.blockedSince = unset
 	default:
 		if inst.blockedBy = reason; inst.blockedSince == unset {

@@ -92,6 +92,7 @@ const (
 	UnitFailures
 	UnitAutoRestarts
 	UnitFailures10m
+	UnitRestarts10m
 	UnitMemBytes
 	UnitMemRatio
 	UnitCPUCores
@@ -292,6 +293,8 @@ var varTable = [...]Var{
 	UnitFailures10m: {Name: "unit.failures_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine",
 		Of: UnitFailures, AlsoOf: UnitAutoRestarts, Window: 10 * time.Minute,
 		Doc: "both together within ten minutes"},
+	UnitRestarts10m: {Name: "unit.restarts_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine", Window: 10 * time.Minute,
+		Doc: "times that rules restarted or started it within ten minutes"},
 	UnitMemBytes: {Name: "unit.mem_bytes", Type: expr.IntType, Unit: "bytes", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,
 		Doc: "memory that it uses; Unknown while it does not run, like the next three"},
 	UnitMemRatio: {Name: "unit.mem_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,

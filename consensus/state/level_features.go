@@ -71,6 +71,9 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "an action on the units that a pattern matches", form: formOf(intent.Reflex.ActsOnMatchedUnits)},
 	{Level: WriterLevel, Name: "unit.uptime_seconds", form: formOfVariable("unit.uptime_seconds")},
 	{Level: WriterLevel, Name: "unit.auto_restarts", form: formOfVariable("unit.auto_restarts")},
+	{Level: WriterLevel, Name: "unit.restarts_10m", form: formOfVariable("unit.restarts_10m")},
+	{Level: WriterLevel, Name: "the action mute", form: formOf(intent.Reflex.Mutes)},
+	{Level: WriterLevel, Name: "unit of a sense", Fields: []string{"intent.Sense.Unit"}},
 	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }

@@ -54,6 +54,8 @@ func TestNewVariablesAndPatternsOfUnitsRequireTheirLevel(t *testing.T) {
 		{intent.Reflex{Scope: "unit:a.service", When: "unit.mem_bytes > 2GiB && unit.uptime_seconds > 60", Act: restart}, true},
 		{intent.Reflex{Scope: "unit:a.service", When: "unit.state == 'failed'", Clear: "unit.uptime_seconds > 60", Act: restart}, true},
 		{intent.Reflex{Scope: "unit:a.service", When: "unit.auto_restarts > 0", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.restarts_10m > 2", Act: restart}, true},
+		{intent.Reflex{Scope: "unit:a.service", When: "unit.state == 'failed'", Act: []intent.Action{{Op: "mute"}}}, true},
 		{intent.Reflex{Scope: "unit:a*", When: "unit.state == 'failed'", Act: restart}, true},
 		{intent.Reflex{Scope: "unit:a*", When: "unit.state == 'failed'", Act: []intent.Action{{Op: "restart", Target: "web"}}}, false},
 	} {

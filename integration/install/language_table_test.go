@@ -323,6 +323,7 @@ var variableRows = []variableRow{
 	{id: reflexes.UnitFailures, when: "unit.failures > 0", fault: exit, process: processEnds, harmless: "kill -KILL $PID"},
 	{id: reflexes.UnitFailures10m, when: "unit.failures_10m > 0", fault: "kill -KILL $PID", process: processIsReplaced},
 	{id: reflexes.UnitAutoRestarts, when: "unit.auto_restarts > 0", fault: "kill -KILL $PID", process: processIsReplaced},
+	{id: reflexes.UnitRestarts10m, when: "unit.restarts_10m > 0", harmless: "systemctl restart $N-own"},
 	measuredBetween(reflexes.UnitUptime, "0", "3600"),
 	{id: reflexes.UnitMemBytes, when: "unit.mem_bytes > 50MiB", fault: leak},
 	{id: reflexes.UnitMemRatio, when: "unit.mem_ratio > 0.5", fault: leak},

@@ -372,6 +372,7 @@ sense "warm" {
   every   = "2s"
   timeout = "1s"
   user    = "ops"
+  unit    = "warm.service"
 }
 
 sense "conf" {

@@ -21,6 +21,7 @@ var positionalArgs = map[string][]string{
 	"throttle":   {"cpu"},
 	"drain_self": {},
 	"cordon":     {},
+	"mute":       {},
 	"evict":      {},
 	"emit":       {"severity"},
 	"webhook":    {},

@@ -85,7 +85,7 @@ func TestEachTripleOfScopeVariableAndActionIsAcceptedIfItCanWork(t *testing.T) {
 // ruleOfTriple returns a rule whose action is on its own target, or else on the app web.
 func ruleOfTriple(kind reflexes.Scope, scope string, id reflexes.VarID, op string) intent.Reflex {
 	conditions := map[expr.Type]string{expr.BoolType: "%s", expr.IntType: "%s > 1", expr.FloatType: "%s > 0.5", expr.StringType: "%s != 'x'"}
-	rule := intent.Reflex{Name: "r", Scope: scope, When: fmt.Sprintf(conditions[id.Info().Type], id), Limit: "1/1h", Cooldown: intent.Minute}
+	rule := intent.Reflex{Name: "r", Scope: scope, When: fmt.Sprintf(conditions[id.Info().Type], id), Limit: "1/1h", Cooldown: intent.Minute, LocalRepair: op == "mute"}
 	if id == reflexes.OutputMatches {
 		rule.Output = "error"
 	}
@@ -122,6 +122,8 @@ func canWork(t *testing.T, kind reflexes.Scope, scope string, id reflexes.VarID,
 		return !isTimer && !(isEvent && v.Scope == reflexes.ScopeUnit) && cmp.Or(v.With, id) != reflexes.ExitCount
 	case "claim":
 		return !isEvent
+	case "mute":
+		return !isEvent && kind == reflexes.ScopeUnit
 	case "cordon":
 		return !isEvent && kind != reflexes.ScopePeer
 	case "evict", "drain_self":

@@ -86,7 +86,7 @@ func families(ids []reflexes.VarID) string {
 		told, others := 0, 0
 		for _, other := range reflexes.Vars() {
 			switch {
-			case family(other) != family(id), other.Info().Of != 0:
+			case family(other) != family(id), other.Info().Window > 0:
 			case slices.Contains(ids, other):
 				told++
 			default:

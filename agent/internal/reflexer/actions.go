@@ -30,8 +30,8 @@ type actionKey struct {
 	onUnit bool
 }
 
-// actionTable maps each action name to its implementation. Three actions are handled elsewhere: outcomeRecorder implements
-// "emit" and "webhook", and the rule engine's loop implements "cordon".
+// actionTable maps each action name to its implementation. Four actions are handled elsewhere: outcomeRecorder implements
+// "emit" and "webhook", the rule engine's loop implements "cordon", and the engine itself "mute".
 func actionTable(c *localCopyActions, u *systemdUnitActions, h *hookRunner, a *addressClaims, l *leaderRequests) map[actionKey]action {
 	return map[actionKey]action{
 		{op: "restart"}:  {do: c.forEachCopy(c.restart)},

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/workload/hook"
+	"github.com/ganglion-mesh/ganglion/internal/workload/systemd"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
@@ -94,6 +95,9 @@ func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.Sing
 			if refusal != nil {
 				return senses.CommandResult{Cause: refusal.Error()}
 			}
+			if s.Unit != "" {
+				return runWhileActive(ctx, s.Unit, func() senses.CommandResult { return u.runCommand(ctx, s) })
+			}
 			return u.runCommand(ctx, s)
 		},
 	})
@@ -124,6 +128,24 @@ func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) sens
 		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
 	})
 	return senses.CommandResult{Exited: r.Exited, TimedOut: r.TimedOut, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
+}
+
+// runWhileActive runs a sense's command only if a systemd unit is active. It drops the result if the unit has stopped or
+// restarted meanwhile, because the result is then about a process that is gone.
+func runWhileActive(ctx context.Context, unit string, run func() senses.CommandResult) (result senses.CommandResult) {
+	before, err := systemd.ActiveInvocation(ctx, unit)
+	after := before
+	if before != "" {
+		result = run()
+		after, err = systemd.ActiveInvocation(ctx, unit)
+	}
+	switch {
+	case err != nil:
+		return senses.CommandResult{Cause: err.Error()}
+	case after != before:
+		return senses.CommandResult{}
+	}
+	return result
 }
 
 // newEventSense builds a sense that subscribes to events on NATS.

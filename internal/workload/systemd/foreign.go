@@ -4,8 +4,10 @@ package systemd
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 
 	"github.com/godbus/dbus/v5"
@@ -39,6 +41,30 @@ func SignalUnit(ctx context.Context, unit string, sig syscall.Signal) error {
 	return withPID1Connection(ctx, "send "+unix.SignalName(sig)+" to", unit, func(p unitConn) error {
 		return p.call(ctx, "KillUnit", unit, "main", int32(sig)).Err
 	})
+}
+
+// ActiveInvocation returns systemd's ID of the current run of a unit, or "" if the unit is not active or does not exist.
+func ActiveInvocation(ctx context.Context, unit string) (id string, err error) {
+	err = withPID1Connection(ctx, "read the state of", unit, func(p unitConn) error {
+		var path dbus.ObjectPath
+		if err := p.call(ctx, "LoadUnit", unit).Store(&path); err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
+		defer cancel()
+		object := p.Object(pid1.Name, path)
+
+		var state string
+		err := object.CallWithContext(ctx, pid1.Properties+"Get", 0, pid1.Unit, "ActiveState").Store(&state)
+		if err != nil || !slices.Contains([]string{"active", "reloading", "refreshing"}, state) {
+			return err
+		}
+		var invocation []byte
+		err = object.CallWithContext(ctx, pid1.Properties+"Get", 0, pid1.Unit, "InvocationID").Store(&invocation)
+		id = hex.EncodeToString(invocation)
+		return err
+	})
+	return id, err
 }
 
 // unitConn is a connection to PID 1 for one operation on one unit.
