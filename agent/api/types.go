@@ -256,6 +256,10 @@ type ApplyRequest struct {
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 	// Accept lists the kinds of risks that do not refuse the request.
 	Accept []RiskKind `json:"accept,omitempty"`
+	// Prefixed says that the names carry the prefix of the project Set, as those of apply -p and of Compose do.
+	Prefixed bool `json:"prefixed,omitempty"`
+	// Note describes the release that this apply makes.
+	Note string `json:"note,omitempty"`
 }
 
 // ApplyResponse describes the committed changes.
