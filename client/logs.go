@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
@@ -16,19 +17,36 @@ import (
 // LogOptions selects the log output of copies. The zero value selects all past output.
 type LogOptions struct {
 	Follow  bool          // keep streaming new output
-	Tail    int           // if positive, return only this many of the last lines
+	Tail    int           // if positive, return only this many of the last lines that the other options select
 	Since   time.Duration // only output that is at most this old
 	Version string        // only the output of this version
 	Run     *api.Run      // only the output of this run, as listed by Runs
+
+	// Grep selects the lines that match this regular expression (RE2), after secrets are masked.
+	Grep      string
+	SinceTime time.Time // only output from this time on
+	UntilTime time.Time // only output from before this time; not with Follow
 }
 
 func (o LogOptions) toQuery() url.Values {
 	query := queryOf("follow", flagText(o.Follow), "tail", formatIfPositive(o.Tail), "since", formatIfPositive(o.Since), "version", o.Version)
+	maps.Copy(query, o.filterQuery())
 	if o.Run != nil {
 		query.Set("from", o.Run.From)
 		query.Set("until", o.Run.Until)
 	}
 	return query
+}
+
+// filterQuery returns the parameters that a host confirms by api.LogChunk.Filtered.
+func (o LogOptions) filterQuery() url.Values {
+	format := func(t time.Time) string {
+		if t.IsZero() {
+			return ""
+		}
+		return t.UTC().Format(time.RFC3339Nano)
+	}
+	return queryOf("grep", o.Grep, "since_time", format(o.SinceTime), "until_time", format(o.UntilTime))
 }
 
 // Logs yields the output of an app or of a copy such as "web/2", in the order of writing. A chunk with an Error stands for
@@ -46,6 +64,9 @@ func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq
 
 func (c *Client) streamLogs(ctx context.Context, path string, query url.Values, o LogOptions) iter.Seq2[api.LogChunk, error] {
 	f := follower[api.LogChunk]{label: "output", path: path, query: query, past: -1, parse: parseChunk}
+	if len(o.filterQuery()) > 0 {
+		f.parse = parseFilteredChunk
+	}
 	if o.Tail > 0 {
 		f.past = 0
 	} else if o.Since > 0 {
@@ -57,6 +78,15 @@ func (c *Client) streamLogs(ctx context.Context, path string, query url.Values, 
 func parseChunk(line []byte) (chunk api.LogChunk, err error) {
 	if err = json.Unmarshal(line, &chunk); err != nil {
 		err = fmt.Errorf("read logs: %w", err)
+	}
+	return chunk, err
+}
+
+// parseFilteredChunk is parseChunk that refuses output which no host has filtered.
+func parseFilteredChunk(line []byte) (api.LogChunk, error) {
+	chunk, err := parseChunk(line)
+	if err == nil && chunk.Error == "" && !chunk.Filtered {
+		return api.LogChunk{}, errors.New("read logs: the host that answers runs a release that cannot search output; upgrade it (ganglion upgrade)")
 	}
 	return chunk, err
 }

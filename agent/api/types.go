@@ -545,6 +545,8 @@ type LogChunk struct {
 	Began   time.Time `json:"began,omitzero"`    // when the process that wrote the output started
 	Ended   time.Time `json:"ended,omitzero"`    // when that process ended; zero if it had not when the line was read
 	Exit    string    `json:"exit,omitempty"`    // how the process that wrote the output ended; see Run.Exit
+	// Filtered confirms that the host has applied ?grep=, ?since_time= and ?until_time=. Hosts before 0.7 ignore them.
+	Filtered bool `json:"filtered,omitempty"`
 }
 
 // Run is an element of GET /v1/runs. It describes one section of a copy's logs: from when the copy was scheduled on a host

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +22,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/control"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -50,21 +49,26 @@ type outputAPI struct {
 // logCursorFormat is the format of a position in the output of a copy: the offsets in stdout and stderr.
 const logCursorFormat = "%d,%d"
 
+// logQuery holds the parameters of a request for output.
+type logQuery struct {
+	output.ReadOptions
+	grep     *regexp.Regexp // nil selects all lines
+	filtered bool           // the value of api.LogChunk.Filtered
+}
+
 // logOptions parses the parameters of a request for output.
-func logOptions(q url.Values) (opt output.ReadOptions, err error) {
+func logOptions(q url.Values) (opt logQuery, err error) {
 	opt.Follow, opt.Version = q.Get("follow") == "true", q.Get("version")
 	if t := q.Get("tail"); t != "" {
 		if opt.Tail, err = strconv.Atoi(t); err != nil || opt.Tail < 0 {
 			return opt, api.Errorf(api.CodeInvalid, "tail %q: want a number of lines", clip.Text(t))
 		}
 	}
-	if since := q.Get("since"); since != "" {
-		d, err := intent.ParseDuration(since)
-		if err != nil || d <= 0 {
-			return opt, api.Errorf(api.CodeInvalid, "since %q: want a duration such as 10m or 24h", clip.Text(since))
-		}
-		opt.Since = time.Now().Add(-d)
+	filter, err := parseLogFilter(q)
+	if err != nil {
+		return opt, err
 	}
+	opt.Since, opt.Before, opt.grep, opt.filtered = filter.since, filter.until, filter.grep, wantsFilteredChunks(q)
 	if q.Get("after") != "" {
 		opt.Tail, opt.Since = 0, time.Time{}
 	}
@@ -119,23 +123,36 @@ func (a *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 }
 
 // readOutput passes the output of a local copy to yield, until that returns false.
-func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt output.ReadOptions, yield func(api.LogChunk) bool) error {
+func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt logQuery, yield func(api.LogChunk) bool) error {
 	if a.outputs == nil {
 		return nil // this host's driver stores no output
 	}
 	var gaps output.LostOutputFilter
-	err := a.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
-		if c.Data = gaps.ReplaceNULsWithNotice(c); len(c.Data) == 0 {
+	masked := func(c output.Chunk) string { return a.redact(id.App, string(gaps.ReplaceNULsWithNotice(c))) }
+	textOf := masked
+	if opt.grep != nil {
+		// The pattern sees only masked text. Otherwise a reader could guess a secret letter by letter.
+		opt.Filter = func(c output.Chunk) []byte { return matchingLines(opt.grep, masked(c)) }
+		textOf = func(c output.Chunk) string { return string(c.Data) }
+	}
+
+	err := a.outputs.Read(ctx, id, opt.ReadOptions, func(c output.Chunk) error {
+		text := textOf(c)
+		if text == "" {
 			return nil
 		}
 		if !yield(api.LogChunk{
-			Copy: id.String(), Host: a.self.Name, Stream: c.Stream, Data: a.redact(id.App, string(c.Data)), Next: formatLogCursor(c.Next),
+			Copy: id.String(), Host: a.self.Name, Stream: c.Stream, Data: text, Next: formatLogCursor(c.Next), Filtered: opt.filtered,
 			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
 		}) {
 			return io.ErrClosedPipe
 		}
 		return nil
 	})
+	if errors.Is(err, output.ErrTailTooLarge) {
+		yield(api.LogChunk{Copy: id.String(), Host: a.self.Name, Error: output.ErrTailTooLarge.Error()})
+		return nil
+	}
 	if errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
 		return nil
 	}
@@ -235,14 +252,12 @@ func (a *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url
 		m, ok := gossip.Find(a.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)
 		if ok {
-			err = streamOutput(ctx, a.connections.ClientForMember(m), c, q, func() {}, func(line []byte) bool {
-				retry.Reset()
-				broken = false
-				var chunk api.LogChunk
-				if json.Unmarshal(line, &chunk) == nil && chunk.Next != "" {
-					q = queryWith(q, "after", chunk.Next)
+			err = streamOutput(ctx, a.connections.ClientForMember(m), c, q, func() {}, func(chunk api.LogChunk) bool {
+				if chunk.Next != "" {
+					retry.Reset()
+					broken, q = false, queryWith(q, "after", chunk.Next)
 				}
-				return out.put(slices.Clone(line))
+				return out.putJSON(chunk)
 			})
 		}
 

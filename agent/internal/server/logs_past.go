@@ -63,10 +63,7 @@ func (a *outputAPI) pastLogs(asked url.Values, copies []topology.CopyStatus) *pa
 				timeout = failedHostTimeout
 			}
 			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the first chunk from every host
-			return streamOutput(ctx, a.connections.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
-				var chunk api.LogChunk
-				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
-			})
+			return streamOutput(ctx, a.connections.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, yield)
 		})
 	}
 	return p
@@ -187,10 +184,21 @@ func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) 
 	return true
 }
 
-// streamOutput streams a copy's log from its host. It calls onStart when the response begins, and onLine for each line. A
-// timeout or cancellation is turned into a readable "host gives no answer" error.
-func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus, q url.Values, onStart func(), onLine func([]byte) bool) error {
-	err := host.StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { onStart() }, onLine)
+// streamOutput streams a copy's log from its host. It calls onStart when the response begins, and yield for each chunk.
+// A timeout or cancellation is turned into a readable "host gives no answer" error.
+func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus, q url.Values, onStart func(), yield func(api.LogChunk) bool) error {
+	wantsFiltered, unfiltered := wantsFilteredChunks(q), false
+	err := host.StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { onStart() }, func(line []byte) bool {
+		var chunk api.LogChunk
+		if json.Unmarshal(line, &chunk) != nil {
+			return true // a broken connection leaves a partial line
+		}
+		unfiltered = wantsFiltered && chunk.Error == "" && !chunk.Filtered
+		return !unfiltered && yield(chunk)
+	})
+	if unfiltered {
+		return fmt.Errorf("host %s runs a release that cannot search output; upgrade it (ganglion upgrade)", c.Host)
+	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("read output: host %s gives no answer (ganglion hosts)", c.Host)
 	}

@@ -80,7 +80,7 @@ func TestLogsErrorForAnUnreachableHostSuggestsRunningGanglionHosts(t *testing.T)
 		off := wire.New("https://h3:7947", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: cause}
 		}}, "h3:7947")
-		err := streamOutput(t.Context(), off, topology.CopyStatus{ID: "db/0", Host: "h3"}, nil, func() {}, func([]byte) bool { return true })
+		err := streamOutput(t.Context(), off, topology.CopyStatus{ID: "db/0", Host: "h3"}, nil, func() {}, func(api.LogChunk) bool { return true })
 		if err == nil || !strings.HasSuffix(err.Error(), "(ganglion hosts)") {
 			t.Errorf("after %v: %v", cause, err)
 		}

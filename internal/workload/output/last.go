@@ -1,12 +1,17 @@
 package output
 
-import "bytes"
+import (
+	"bytes"
+	"slices"
+)
 
 // lastLines collects chunks of both streams, and keeps only the last lines of them.
 type lastLines struct {
 	maxLines int
+	maxBytes int // 0 means no limit
 	chunks   []Chunk
-	bytes    int // added since the last trim
+	bytes    int  // added since the last trim
+	dropped  bool // lines that belong to the last maxLines were dropped for maxBytes
 }
 
 func (l *lastLines) add(c Chunk) error {
@@ -28,6 +33,19 @@ func (l *lastLines) trim() {
 		l.chunks = l.chunks[first:]
 		l.chunks[0].Data = l.chunks[0].Data[skip:]
 	}
+	if l.maxBytes == 0 {
+		return
+	}
+
+	size, lines := 0, 0
+	for i, c := range slices.Backward(l.chunks) {
+		if size += len(c.Data); size > l.maxBytes {
+			l.chunks, l.dropped = l.chunks[i+1:], true
+			return
+		}
+		lines += bytes.Count(c.Data, []byte{'\n'})
+	}
+	l.dropped = l.dropped && lines < l.maxLines
 }
 
 // FindStartOfLastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
@@ -56,7 +74,9 @@ func FindStartOfLastLines(pieces [][]byte, maxLines int) (pieceIndex, byteOffset
 }
 
 func (l *lastLines) each(fn func(Chunk) error) error {
-	l.trim()
+	if l.trim(); l.dropped {
+		return ErrTailTooLarge
+	}
 	for _, c := range l.chunks {
 		if err := fn(c); err != nil {
 			return err

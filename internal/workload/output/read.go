@@ -47,9 +47,13 @@ type ReadOptions struct {
 	From    Cursor
 	Until   *Cursor   // position at which to stop; nil means the end of the output
 	Since   time.Time // only output from this time on
+	Before  time.Time // only output from before this time; not with Follow
 	Version string    // only output of this version of the copy
 	Tail    int       // only the last lines (within the last MiB of each stream)
 	Follow  bool      // go on until ctx ends; wait for a copy that has no output yet
+	// Filter gets chunks of whole lines, and returns the data to deliver in their place, or none. Tail then counts the
+	// delivered lines, in all output that is kept.
+	Filter func(Chunk) []byte
 }
 
 // Read calls fn with the output of a copy in the order in which it was written (see DESIGN.md for the precision). It
@@ -64,12 +68,19 @@ func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, f
 		r.until = r.until.minPerStream(*opt.Until)
 	}
 
-	for err := r.begin(opt); ; err = nil {
+	if !opt.Before.IsZero() {
+		r.until = r.until.minPerStream(r.positionOfTime(opt.Before))
+	}
+
+	for err := r.begin(ctx, opt); ; err = nil {
 		if opt.Follow && opt.Until == nil {
 			r.until = maxCursor
 		}
 		if err == nil {
 			err = r.readAvailable(ctx)
+		}
+		if runs := r.order.runs; err == nil && (!opt.Follow || len(runs) > 0 && runs[len(runs)-1].Exit != "") { // no line will be continued
+			err = r.lines.flush(fn)
 		}
 		if err != nil && !(opt.Follow && errors.Is(err, fs.ErrNotExist)) {
 			return fmt.Errorf("read output of %s: %w", id, err)

@@ -17,6 +17,7 @@ type reader struct {
 	id       workload.CopyID
 	order    *writeOrder
 	fn       func(Chunk) error
+	lines    lineFilter // unused without a filter
 	position Cursor
 	until    Cursor
 	// Index in order.runs of the process whose output is being read. It is -1 for output that precedes all recorded
@@ -30,7 +31,10 @@ type reader struct {
 }
 
 func (s *Store) newReader(id workload.CopyID, opt ReadOptions, fn func(Chunk) error) *reader {
-	return &reader{store: s, id: id, fn: fn, position: opt.From, until: maxCursor, version: opt.Version, follow: opt.Follow, midLineStream: -1}
+	return &reader{
+		store: s, id: id, fn: fn, lines: lineFilter{filter: opt.Filter},
+		position: opt.From, until: maxCursor, version: opt.Version, follow: opt.Follow, midLineStream: -1,
+	}
 }
 
 // refresh reloads the reader's streams and their write order, so that it sees new output.
@@ -44,9 +48,9 @@ func (r *reader) refresh() {
 }
 
 // begin moves the reader to the position that opt.Since asks for. If opt.Tail is set, it also delivers the last lines.
-func (r *reader) begin(opt ReadOptions) error {
+func (r *reader) begin(ctx context.Context, opt ReadOptions) error {
 	if !opt.Since.IsZero() {
-		r.position = r.position.maxPerStream(r.order.positionAt(opt.Since))
+		r.position = r.position.maxPerStream(r.positionOfTime(opt.Since))
 	}
 	if opt.Tail <= 0 {
 		return nil
@@ -57,16 +61,22 @@ func (r *reader) begin(opt ReadOptions) error {
 		if err != nil {
 			return err
 		}
-		// Without a version filter, skip ahead to the last lines. With a filter, matching lines could be anywhere, so all
+		// Without a filter, skip ahead to the last lines. With a filter, matching lines could be anywhere, so all
 		// output must be scanned.
-		if opt.Version == "" {
+		if opt.Version == "" && opt.Filter == nil {
 			r.position.setOffset(i, max(r.position.offset(i), st.tailPosition(min(end, r.until.offset(i)), opt.Tail)))
 		}
 	}
 
 	last, fn, follow := lastLines{maxLines: opt.Tail}, r.fn, r.follow
+	if opt.Filter != nil {
+		last.maxBytes = maxFilteredTail
+	}
 	r.fn, r.follow = last.add, false
-	err := r.readAvailable(context.Background())
+	err := r.readAvailable(ctx)
+	if err == nil && !follow {
+		err = r.lines.flush(last.add)
+	}
 	r.fn, r.follow = fn, follow
 	if err != nil {
 		return err
@@ -129,6 +139,9 @@ func (r *reader) deliver(c Chunk) error {
 	}
 	if r.version != "" && r.version != c.Version {
 		return nil
+	}
+	if r.lines.filter != nil {
+		return r.lines.add(c, r.fn)
 	}
 	return r.fn(c)
 }

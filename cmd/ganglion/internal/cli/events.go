@@ -20,9 +20,9 @@ import (
 
 func eventsCommand(c *cli) *cobra.Command {
 	var follow bool
-	var since time.Duration
+	var since moment
 	cmd := &cobra.Command{
-		Use: "events [-f] [--since D] [FILTER | APP | PROJECT]", Short: "Print the events of the mesh, past or live",
+		Use: "events [-f] [--since TIME] [FILTER | APP | PROJECT]", Short: "Print the events of the mesh, past or live",
 		Long: `Prints events from the recorders of all hosts, oldest first. FILTER is a
 subject pattern as on NATS, without ganglion.<mesh>.: app.web.> or host.*.failed.
 An app or a project selects the events of its copies, rollouts and reflexes.
@@ -31,7 +31,7 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 	}
 
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
-	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
+	cmd.Flags().Var(&since, "since", sinceHelp+" (default: everything, with -f nothing)")
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -59,8 +59,13 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 	return cmd
 }
 
-func eventQuery(follow bool, since time.Duration, args []string) (client.EventOptions, error) {
-	query := client.EventOptions{Follow: follow, Since: since}
+func eventQuery(follow bool, since moment, args []string) (client.EventOptions, error) {
+	age, err := since.ageAt(time.Now())
+	if err != nil {
+		return client.EventOptions{}, err
+	}
+
+	query := client.EventOptions{Follow: follow, Since: age}
 	if len(args) == 1 {
 		if _, err := subjects.CompileFilter(args[0]); err != nil {
 			return query, usagef("events: %w", err)

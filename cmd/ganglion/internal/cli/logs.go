@@ -30,7 +30,8 @@ type logsCmd struct {
 	follow       bool
 	local        bool
 	tail         int
-	since        time.Duration
+	since, until moment
+	grep         string
 	showTimes    bool
 	version      string // print only the output of this app version
 	runs         bool   // --runs: list the app's runs instead of printing output
@@ -52,14 +53,20 @@ hosts that they have left. A line on stderr marks each start and end of a copy.
 -f follows copies that move, and new ones; with --local it follows one copy.
 One line stands for a run of NUL bytes.
 
+--grep searches all output that the hosts keep, and --tail then counts matching
+lines. A time of day is the last such moment in your time zone.
+
 --runs lists the runs of a job, or the placements of another app's copies, with
-time, host and exit code. --run N prints the output of one of them.`,
+time, host and exit code. --run N prints the output of one of them. With
+--grep, --since or --until, the list has only the runs that match.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing new output")
 	cmd.Flags().IntVarP(&v.tail, "tail", "n", 0, "only the last N lines (0: all)")
-	cmd.Flags().Var((*longDuration)(&v.since), "since", "how far back, such as 10m (default: everything)")
+	cmd.Flags().StringVar(&v.grep, "grep", "", "only the lines that match this regular expression (RE2)")
+	cmd.Flags().Var(&v.since, "since", sinceHelp+" (default: everything)")
+	cmd.Flags().Var(&v.until, "until", "up to this time, written as for --since")
 	cmd.Flags().BoolVar(&v.showTimes, "time", false, "print before each line when it was written")
 	cmd.Flags().StringVar(&v.version, "version", "", "only the output of this version (ganglion history APP)")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host")
@@ -86,27 +93,45 @@ func (l *logsCmd) checkFlags(oneRun bool) error {
 		return usagef("logs: --tail %d: want a number of lines", l.tail)
 	case oneRun && (l.runNumber < 1 || l.runNumber > maxRunNumber):
 		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", l.runNumber)
-	case l.runs && (oneRun || l.follow || l.since > 0 || l.version != ""):
-		return usagef("logs: --runs prints a list, and takes no --run, --follow, --since or --version; leave out --runs to get output")
+	case l.runs && (oneRun || l.follow || l.version != ""):
+		return usagef("logs: --runs prints a list, and takes no --run, --follow or --version; leave out --runs to get output")
 	case l.target.project != "" && (l.runs || oneRun || l.version != ""):
 		return usagef("logs: --runs, --run and --version take one app of the project, as in %s/SERVICE", l.target.project)
 	case oneRun && l.follow:
 		return usagef("logs: --run prints past output; leave it out to follow")
+	case l.until.isSet() && l.follow:
+		return usagef("logs: --until prints past output; leave it out to follow")
 	}
 	return nil
 }
 
+// options returns the flags that select output.
+func (l *logsCmd) options() (client.LogOptions, error) {
+	from, to, err := timeRange(l.since, l.until, time.Now())
+	query := client.LogOptions{Follow: l.follow, Tail: l.tail, Version: l.version, Grep: l.grep, SinceTime: from, UntilTime: to}
+	if l.since.age > 0 { // the hosts count an age by their own clocks
+		query.Since, query.SinceTime = time.Duration(l.since.age), time.Time{}
+	}
+	return query, err
+}
+
+// filters reports whether --grep, --since or --until is given.
+func (l *logsCmd) filters() bool { return l.grep != "" || l.since.isSet() || l.until.isSet() }
+
 func (l *logsCmd) run(ctx context.Context) error {
+	query, err := l.options()
+	if err != nil {
+		return err
+	}
 	list, err := l.listCopies(ctx)
 	if err != nil {
 		return err
 	}
 
 	l.showCopyName = len(list) > 1 && l.target.copy == "" || l.target.project != ""
-	query := client.LogOptions{Follow: l.follow, Tail: l.tail, Since: l.since, Version: l.version}
 	switch {
 	case l.runs:
-		return l.printRuns(ctx)
+		return l.printRuns(ctx, query)
 	case l.runNumber > 0:
 		err = l.printRun(ctx, query)
 	case l.target.project != "":
@@ -188,10 +213,10 @@ func (l *logsCmd) printChunks(chunks iter.Seq2[api.LogChunk, error]) error {
 // until they are complete.
 func (l *logsCmd) printChunk(chunk api.LogChunk) bool {
 	if l.format.isJSON() {
-		return l.cli.printJSONLine(chunk) == nil
+		return l.printRecords(chunk)
 	}
 	if chunk.Error != "" {
-		l.noteUnavailable(fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error))
+		l.noteUnavailable(chunk)
 		return true
 	}
 
@@ -226,6 +251,22 @@ func (l *logsCmd) printChunk(chunk api.LogChunk) bool {
 	return true
 }
 
+// printRecords prints a chunk as one JSON record for each line, and reports whether the writes succeeded. Only the last record
+// has the cursor, which lies behind the whole chunk.
+func (l *logsCmd) printRecords(chunk api.LogChunk) bool {
+	for {
+		end := strings.IndexByte(chunk.Data, '\n') + 1
+		if end == 0 || end == len(chunk.Data) {
+			return l.cli.printJSONLine(chunk) == nil
+		}
+		record := chunk
+		record.Data, record.Next, chunk.Data = chunk.Data[:end], "", chunk.Data[end:]
+		if l.cli.printJSONLine(record) != nil {
+			return false
+		}
+	}
+}
+
 // linePrefix returns the prefix of a log line: its time and its copy, as far as they are wanted.
 func (l *logsCmd) linePrefix(c api.LogChunk) string {
 	text := ""
@@ -243,7 +284,8 @@ func (l *logsCmd) linePrefix(c api.LogChunk) string {
 
 // noteUnavailable records the error for a copy whose logs cannot be read. With --follow it only prints a note, because the
 // stream keeps trying.
-func (l *logsCmd) noteUnavailable(err error) {
+func (l *logsCmd) noteUnavailable(chunk api.LogChunk) {
+	err := fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error)
 	if l.follow {
 		fmt.Fprintf(l.cli.errs, "%v; trying again\n", err)
 		return

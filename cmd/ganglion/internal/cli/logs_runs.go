@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
+	"slices"
 	"strconv"
 	"time"
 
@@ -11,6 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 )
+
+// defaultRuns is how many runs logs --runs lists without --tail.
+const defaultRuns = 20
 
 // listRuns returns the latest runs of the target, the newest first. last limits their number; 0 means the default.
 func (l *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
@@ -26,13 +31,16 @@ func (l *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
 }
 
 // printRuns prints the table of runs for logs --runs.
-func (l *logsCmd) printRuns(ctx context.Context) error {
-	list, err := l.listRuns(ctx, l.tail)
+func (l *logsCmd) printRuns(ctx context.Context, query client.LogOptions) error {
+	list, numbers, err := l.selectRuns(ctx, query)
 	switch {
 	case err != nil:
 		return err
 	case l.format.isJSON():
-		return l.cli.printJSON(list)
+		return cmp.Or(l.cli.printJSON(list), l.readErr)
+	case len(list) == 0 && l.filters():
+		fmt.Fprintf(l.cli.errs, "no run of %s matches\n", l.target)
+		return l.readErr
 	case len(list) == 0:
 		fmt.Fprintf(l.cli.errs, "%s has not run yet\n", l.target)
 		return nil
@@ -48,10 +56,69 @@ func (l *logsCmd) printRuns(ctx context.Context) error {
 		if r.Starts == 0 {
 			starts, size = "-", "-"
 		}
-		t.addRow(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
+		t.addRow(strconv.Itoa(numbers[i]), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
 	}
 	l.cli.printTable(t)
-	return nil
+	return l.readErr
+}
+
+// selectRuns returns the latest runs that the query selects, and the number by which --run names each.
+func (l *logsCmd) selectRuns(ctx context.Context, query client.LogOptions) (list []api.Run, numbers []int, err error) {
+	last := l.tail
+	if l.filters() {
+		last = maxRunNumber
+	}
+	all, err := l.listRuns(ctx, last)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	from, to := query.SinceTime, query.UntilTime
+	if query.Since > 0 {
+		from = time.Now().Add(-query.Since)
+	}
+	selected := make([]bool, len(all))
+	for i, r := range all {
+		selected[i] = (r.Ended.IsZero() || !r.Ended.Before(from)) && (to.IsZero() || r.Began.Before(to))
+	}
+	if query.Grep != "" {
+		if selected, err = l.findRunsWithLines(ctx, all, query); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	list = []api.Run{}
+	for i, r := range all {
+		if selected[i] && len(list) < cmp.Or(l.tail, defaultRuns) {
+			list, numbers = append(list, r), append(numbers, i+1)
+		}
+	}
+	return list, numbers, nil
+}
+
+// findRunsWithLines reports for each run, newest first, whether the query selects some of its output.
+func (l *logsCmd) findRunsWithLines(ctx context.Context, runs []api.Run, query client.LogOptions) ([]bool, error) {
+	found := make([]bool, len(runs))
+	query.Tail = 0
+	for c, err := range l.readLogs(ctx, l.target.String(), query) {
+		if err != nil {
+			return nil, err
+		}
+		if c.Error != "" {
+			l.noteUnavailable(c)
+		} else if i := slices.IndexFunc(runs, func(r api.Run) bool { return r.Copy == c.Copy && r.Host == c.Host && !r.Began.After(c.Began) }); i >= 0 {
+			found[i] = true
+		}
+	}
+	return found, nil
+}
+
+// readLogs yields the output of an app or a copy, from the mesh or with --local from this host.
+func (l *logsCmd) readLogs(ctx context.Context, target string, query client.LogOptions) iter.Seq2[api.LogChunk, error] {
+	if l.local {
+		return l.cli.mesh().Local().Logs(ctx, target, query)
+	}
+	return l.cli.mesh().Logs(ctx, target, query)
 }
 
 // printRun prints the output of the one run that logs --run selects.
@@ -71,16 +138,11 @@ func (l *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
 	}
 
 	query.Run = &r
-	logs := l.cli.mesh().Logs
-	if l.local {
-		logs = l.cli.mesh().Local().Logs
-	}
-
 	l.showCopyName = false
 	l.printSeparator(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", l.runNumber, r.Version), r.Began)
-	err = l.printChunks(logs(ctx, r.Copy, query))
+	err = l.printChunks(l.readLogs(ctx, r.Copy, query))
 	l.flushPartialLines()
-	if err == nil && l.firstCopy == "" && r.Bytes > 0 && l.readErr == nil && l.since == 0 && l.version == "" && !l.format.isJSON() {
+	if err == nil && l.firstCopy == "" && r.Bytes > 0 && l.readErr == nil && !l.filters() && l.version == "" && !l.format.isJSON() {
 		l.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
 	}
 	// take the exit status from the run, whose last process may have written no output

@@ -263,7 +263,7 @@ func printRuleVariables(c *cli, list []api.ReflexVar, wide bool) {
 
 func reflexHistoryCommand(c *cli) *cobra.Command {
 	var follow bool
-	var since time.Duration
+	var since moment
 	cmd := &cobra.Command{
 		Use: "history [NAME]", Short: "Show the taken and suppressed actions of reflexes",
 		Long: `Prints the events of a reflex, or of all, from the recorders of the hosts:
@@ -273,7 +273,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 	}
 
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
-	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
+	cmd.Flags().Var(&since, "since", sinceHelp+" (default: everything, with -f nothing)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter, app := "reflex.>", ""
