@@ -95,7 +95,7 @@ func (t BackupTarget) problems() []Problem {
 // checkSecretName validates the name of a secret. The message does not quote name, which may be the secret's value,
 // written there by mistake.
 func (f field) checkSecretName(name string) {
-	if syntax.CheckName(name) != nil {
+	if syntax.CheckQualifiedName(name) != nil {
 		f.fail("want the name of a secret, not its value; store the value with ganglion secret set NAME")
 	}
 }

@@ -13,7 +13,7 @@ import (
 func (a App) checkGroupSettings(f field) {
 	if owner, ok := strings.CutPrefix(a.Run.Network, NetworkOfApp); ok && a.Run.Image != "" {
 		at := f.at("run.network")
-		if at.failIf(syntax.CheckName(owner)); owner == a.Name {
+		if at.failIf(syntax.CheckQualifiedName(owner)); owner == a.Name {
 			at.fail("an app cannot join its own network namespace; write network = %q", NetworkOwn)
 		}
 	}
@@ -53,7 +53,7 @@ func (a App) checkSharedVolumeMount(f field, name string) {
 	v := a.Volumes[name]
 	app, volume, _ := v.Lender(name)
 	switch {
-	case syntax.CheckName(app) != nil || syntax.CheckName(volume) != nil:
+	case syntax.CheckQualifiedName(app) != nil || syntax.CheckName(volume) != nil:
 		f.at("from").fail("%s is not APP or APP:VOLUME, as in \"web:uploads\"", syntax.Quote(v.From))
 	case app == a.Name && volume == name:
 		f.at("from").fail("a volume cannot take its files from itself; write shared = true in place of from")

@@ -176,7 +176,7 @@ func (r Route) check(f field, a App) {
 	if !isPlainPath(r.Path) {
 		f.at("path").fail("%s is not a plain path such as /api; a path covers all below it, and has no pattern, query or escape", syntax.Quote(r.Path))
 	}
-	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || syntax.CheckName(r.TLS) != nil {
+	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || syntax.CheckQualifiedName(r.TLS) != nil {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
 

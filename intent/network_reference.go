@@ -186,7 +186,7 @@ func (a App) checkStartDependencies(f field) {
 		return
 	}
 	for i, name := range a.After {
-		after.item(i).failIf(syntax.CheckName(name))
+		after.item(i).failIf(syntax.CheckQualifiedName(name))
 	}
 
 	timeout.checkDuration(a.AfterTimeout)

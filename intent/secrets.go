@@ -61,7 +61,7 @@ func (a App) checkSecrets(f field) {
 	}
 	for _, name := range sortedKeys(a.Secrets) {
 		s, at := a.Secrets[name], secrets.key(name)
-		at.failIf(syntax.CheckName(name))
+		at.failIf(syntax.CheckQualifiedName(name))
 		s.checkOnChange(at.at("on_change"), a)
 		// Check only the syntax of the name. The mesh checks separately that the app has such a route. Requiring it here would make
 		// the app invalid after a rollback that drops the route.

@@ -101,11 +101,15 @@ func mapStrings(list []string, transform func(string) string) (out []string) {
 // checkInterpolation refuses an interpolation that is more than a name, such as a shell's ${HOME:-/tmp}, for which the
 // parser would only complain about operators. It reports whether parsing may go on. tokens begins with the "${".
 func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
+	if !f.checkQualifiedPlaceholder(tokens) {
+		return false
+	}
 	end := 1 // the loop stops at EOF at the latest; a comment token such as #A} may hide the "}"
 	for slices.Contains(nameTokens, tokens[end].Type) && !bytes.Contains(tokens[end].Bytes, []byte("}")) {
 		end++
 	}
-	if tokens[end].Type == hclsyntax.TokenTemplateSeqEnd {
+	isQualified := tokens[end].Type == hclsyntax.TokenOBrack && tokens[end+1].Type == hclsyntax.TokenOQuote // as in app["prod/db"]
+	if tokens[end].Type == hclsyntax.TokenTemplateSeqEnd || isQualified {
 		return true
 	}
 	name, _, closed := bytes.Cut(f.src[tokens[0].Range.End.Byte:], []byte("}"))

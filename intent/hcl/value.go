@@ -79,6 +79,8 @@ func (f *sourceFile) traversalText(t hcl.Traversal) string {
 			// valid placeholder.
 			if name := f.sourceText(step.SrcRange); strings.HasPrefix(name, ".") {
 				out.WriteString(name)
+			} else if name, ok := qualifiedKey(step.Key); ok {
+				out.WriteString("." + name)
 			} else {
 				out.WriteString("[…]")
 			}

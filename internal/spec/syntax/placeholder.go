@@ -77,10 +77,11 @@ func CheckPlaceholder(name string) error {
 	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir, PlaceholderFilesDir:
 		return nil
 	}
-	for _, prefix := range []string{PortPlaceholder, SecretPlaceholder} {
-		if rest, ok := strings.CutPrefix(name, prefix); ok && CheckName(rest) == nil {
-			return nil
-		}
+	if port, ok := strings.CutPrefix(name, PortPlaceholder); ok && CheckName(port) == nil {
+		return nil
+	}
+	if secret, ok := strings.CutPrefix(name, SecretPlaceholder); ok && CheckQualifiedName(secret) == nil {
+		return nil
 	}
 	if _, ok := ParseSecretValue(name); ok {
 		return nil

@@ -48,7 +48,7 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 		port, part, hasPart = strings.Cut(part, ".")
 	}
 
-	if CheckName(app) != nil || CheckName(port) != nil || hasPart && part != PartHost && part != PartPort {
+	if CheckQualifiedName(app) != nil || CheckName(port) != nil || hasPart && part != PartHost && part != PartPort {
 		return Reference{}, "", false
 	}
 	return Reference{app, copyPrefix + port}, part, true

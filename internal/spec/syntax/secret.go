@@ -16,5 +16,5 @@ const PartValue = "value"
 func ParseSecretValue(placeholder string) (name string, ok bool) {
 	rest, secret := strings.CutPrefix(placeholder, SecretPlaceholder)
 	name, value := strings.CutSuffix(rest, "."+PartValue)
-	return name, secret && value && CheckName(name) == nil
+	return name, secret && value && CheckQualifiedName(name) == nil
 }
