@@ -52,7 +52,7 @@ func buildJobs(intents *intent.Intents, path string) (jobs []*buildJob) {
 func newBuildJob(b intent.Build, path string) *buildJob {
 	plain := func(s string) string { return strings.ReplaceAll(s, syntax.LiteralOpen, "${") }
 	job := &buildJob{context: b.Context, inlineDockerfile: plain(b.Inline)}
-	if !job.hasRemoteContext() {
+	if !syntax.IsRemoteContext(job.context) {
 		job.context, _ = filepath.Abs(resolveRelativePath(path, b.Context)) // if this fails, the path stays empty and checkContext reports it
 		if b.Dockerfile != "" && !filepath.IsAbs(b.Dockerfile) {
 			b.Dockerfile = filepath.Join(job.context, b.Dockerfile) // docker would resolve a relative path against the working directory
@@ -77,10 +77,6 @@ func newBuildJob(b intent.Build, path string) *buildJob {
 	return job
 }
 
-func (j *buildJob) hasRemoteContext() bool {
-	return slices.ContainsFunc([]string{"https://", "http://", "git://", "ssh://", "git@"}, func(p string) bool { return strings.HasPrefix(j.context, p) })
-}
-
 // tag returns the tag of the result in the builder's image store. Each distinct build has its own tag, so that concurrent
 // applies cannot take each other's result, and so that an app named nginx does not replace its base image.
 func (j *buildJob) tag() string {
@@ -89,7 +85,7 @@ func (j *buildJob) tag() string {
 }
 
 func (j *buildJob) checkContext() error {
-	if j.hasRemoteContext() || load.IsDir(j.context) {
+	if syntax.IsRemoteContext(j.context) || load.IsDir(j.context) {
 		return nil
 	}
 	return api.Invalidf("app.%s.run.build.context: %s is not a directory", j.apps[0].Name, textfile.QuoteArgForMessage(j.context))
@@ -172,7 +168,7 @@ func (s *imageSet) runBuild(ctx context.Context, b imageBuilder, job *buildJob) 
 	s.client.notifyf(NoticeNote, "building %s with %s", name, b.name)
 	cmd := b.command(ctx, append(args, "--", job.context)...)
 	cmd.Stdin = strings.NewReader(job.inlineDockerfile)
-	if !job.hasRemoteContext() {
+	if !syntax.IsRemoteContext(job.context) {
 		cmd.Dir = job.context // for relative paths in the options
 	}
 	if err := b.run(ctx, cmd, func(line string) { s.client.notifyf(NoticeBuild, "  %s", line) }); err != nil {

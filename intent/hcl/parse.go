@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,8 +19,10 @@ import (
 // Bounds on the input.
 const (
 	maxFile  = intent.MaxIntents // bytes of a file
-	maxFiles = 1000              // maximum number of HCL files in one directory
+	maxFiles = 1000              // HCL files of one input
 	maxDepth = 16                // nesting of brackets and blocks; valid declarations need 5
+
+	maxOperators = 5000 // operators in a file; the parser recurses for each
 )
 
 // Parse reads one file of declarations. filename is used in messages only. The intents
@@ -57,8 +56,13 @@ func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
 func ParsePath(path string) (intent.Intents, error) { return Options{}.ParsePath(path) }
 
 // ParsePath is like the package-level ParsePath, with these options.
-func (o Options) ParsePath(path string) (intent.Intents, error) {
-	names, err := filesAt(path)
+func (o Options) ParsePath(path string) (intent.Intents, error) { return o.ParsePaths(path) }
+
+// ParsePaths reads files and directories as one declaration, so that all files share their variables and locals. The
+// local paths in the result, such as run.artifact, are relative to the directory of the first file.
+func (o Options) ParsePaths(first string, more ...string) (intent.Intents, error) {
+	paths := append([]string{first}, more...)
+	names, err := distinctFilesAt(paths)
 	if err != nil {
 		return intent.Intents{}, err
 	}
@@ -69,8 +73,12 @@ func (o Options) ParsePath(path string) (intent.Intents, error) {
 		if err != nil {
 			return intent.Intents{}, err
 		}
+		dir, err := relativeDir(names[0], name)
+		if err != nil {
+			return intent.Intents{}, fmt.Errorf("read intents %s: %w", name, err)
+		}
 		f := &sourceFile{src: src, validateReflex: o.Judge}
-		files = append(files, parsedFile{sourceFile: f, body: parseSyntax(f, name)})
+		files = append(files, parsedFile{sourceFile: f, body: parseSyntax(f, name), dir: dir})
 	}
 
 	all, err := o.decode(files)
@@ -80,7 +88,7 @@ func (o Options) ParsePath(path string) (intent.Intents, error) {
 
 	// Each declaration is valid by now; only the overall limits remain.
 	if err := all.Validate(); err != nil {
-		return intent.Intents{}, fmt.Errorf("read %s: %w", path, err)
+		return intent.Intents{}, fmt.Errorf("read %s: %w", strings.Join(paths, ", "), err)
 	}
 	return all, nil
 }
@@ -89,38 +97,42 @@ func (o Options) ParsePath(path string) (intent.Intents, error) {
 type parsedFile struct {
 	*sourceFile
 	body *hclsyntax.Body
+	dir  string // the file's directory, relative to that of the first file; "" if they are the same
 }
 
-// decode reads the variables of all files, fills them in, and decodes the declarations.
+// decode reads the variables and locals of all files, fills them in, and decodes the declarations.
 func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 	parsed := slices.DeleteFunc(slices.Clone(files), func(f parsedFile) bool { return f.body == nil })
-	r := &variableFiller{vars: newVariables(o.Vars), renamed: map[string]map[string]string{}}
+	r := newScope(o.Vars)
 	for _, f := range parsed {
 		content, _, _ := f.body.PartialContent(&hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "variable", LabelNames: []string{"name"}}}})
 		for _, b := range (&block{sourceFile: f.sourceFile, fieldRanges: map[string]hcl.Range{}, children: content.Blocks}).topBlocks("variable") {
 			r.vars.declare(b)
 		}
+		r.declareLocals(f)
 	}
 
 	if err := r.vars.rejectUndeclaredValues(); err != nil && len(parsed) == len(files) {
 		return all, err
 	}
 
+	r.evaluateLocals()
+
 	// All blocks get their names before any value is filled in, because a placeholder may refer to a block of another file.
 	for _, f := range parsed {
-		r.sourceFile = f.sourceFile
-		r.renameBlocks(f.body)
+		filler{f.sourceFile, r}.renameBlocks(f.body)
 	}
 	for _, f := range parsed {
-		r.sourceFile = f.sourceFile
-		r.fillBody(f.body)
+		filler{f.sourceFile, r}.fillBody(f.body)
 	}
 
 	var problems []Problem
 	seen := map[string]map[string]hcl.Range{}
 	for _, f := range files {
-		if f.body != nil && !r.hasUnfilled { // a missing value would cause misleading problems
+		if f.body != nil && r.failures == 0 { // a missing value would cause misleading problems
+			earlier := len(all.Apps)
 			decodeFile(f, &all, seen, r.renamed["app"])
+			prependDir(all.Apps[earlier:], f.dir)
 		}
 		_ = f.sortedError() // only sorts the problems
 		problems = append(problems, f.problems...)
@@ -129,56 +141,6 @@ func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 		return intent.Intents{}, &Error{Problems: problems}
 	}
 	return all, nil
-}
-
-func filesAt(path string) ([]string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, fmt.Errorf("read intents: %w", err)
-	}
-	if !info.IsDir() {
-		return []string{path}, nil
-	}
-
-	entries, err := os.ReadDir(path) // sorted by name
-	if err != nil {
-		return nil, fmt.Errorf("read intents: %w", err)
-	}
-	var files []string
-	for _, e := range entries {
-		if textfile.IsHCL(e) {
-			files = append(files, filepath.Join(path, e.Name()))
-		}
-	}
-
-	switch {
-	case len(files) == 0:
-		return nil, fmt.Errorf("read intents: no *.hcl file in %s", path)
-	case len(files) > maxFiles:
-		return nil, fmt.Errorf("read intents: %d files in %s; at most %d are read", len(files), path, maxFiles)
-	}
-	return files, nil
-}
-
-// readFile reads a regular file. It stops one byte after the size limit, so that the parser can refuse a larger file.
-func readFile(name string) ([]byte, error) {
-	info, err := os.Stat(name)
-	if err != nil {
-		return nil, fmt.Errorf("read intents: %w", err)
-	}
-	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("read intents: %s is not a regular file", name)
-	}
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, fmt.Errorf("read intents: %w", err)
-	}
-	defer file.Close()
-	src, err := io.ReadAll(io.LimitReader(file, maxFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("read intents: %w", err)
-	}
-	return src, nil
 }
 
 // claimName records where a name is first declared. It reports an error if the name is a duplicate.
@@ -246,7 +208,7 @@ func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string
 		}
 	}
 	named = append(named, "variable")
-	root.readBody(file.body, nil, slices.Concat(named, single), named...)
+	root.readBody(file.body, nil, slices.Concat(named, single, []string{"locals"}), named...)
 
 	for _, kind := range kinds {
 		if seen[kind.Key] == nil {
@@ -356,12 +318,12 @@ func narrowRangeToError(b *block, at hcl.Range, err error) hcl.Range {
 	return at
 }
 
-// checkTokens refuses deep nesting and operators before parsing, and reports whether the file passed. Declarations need
-// neither, and both are costly for a recursive parser.
+// checkTokens refuses deep nesting and long chains of operators before parsing, because both are costly for a recursive
+// parser. It reports whether the file passed.
 func checkTokens(f *sourceFile, filename string) bool {
 	// The parser reports the lexer's errors again, with better messages.
 	tokens, _ := hclsyntax.LexConfig(f.src, filename, hcl.InitialPos)
-	depth := 0
+	depth, operatorCount := 0, 0
 	var quote hcl.Range
 	for i, t := range tokens {
 		switch t.Type {
@@ -384,6 +346,9 @@ func checkTokens(f *sourceFile, filename string) bool {
 		case hclsyntax.TokenTemplateControl:
 			f.addf(t.Range, "unexpected %%{: a file has no templates; write %%%%{ for a literal %%{")
 			return false
+		case hclsyntax.TokenFatArrow, hclsyntax.TokenEllipsis, hclsyntax.TokenDoubleColon:
+			f.addf(t.Range, "unexpected %q: %s", t.Bytes, noLoops)
+			return false
 		case hclsyntax.TokenOBrace, hclsyntax.TokenOBrack, hclsyntax.TokenOParen, hclsyntax.TokenTemplateInterp:
 			if depth++; depth > maxDepth {
 				f.addf(t.Range, "nested more than %d levels deep", maxDepth)
@@ -394,14 +359,12 @@ func checkTokens(f *sourceFile, filename string) bool {
 			}
 		case hclsyntax.TokenCBrace, hclsyntax.TokenCBrack, hclsyntax.TokenCParen, hclsyntax.TokenTemplateSeqEnd:
 			depth--
-		case hclsyntax.TokenMinus:
-			if i+1 < len(tokens) && tokens[i+1].Type == hclsyntax.TokenNumberLit {
-				continue // the sign of a negative number, not an operator; its range is checked later
-			}
 		}
 		if slices.Contains(operators, t.Type) {
-			f.addf(t.Range, "unexpected %q: a file holds plain values; quote expressions, and use the Go form for loops and arithmetic", t.Bytes)
-			return false
+			if operatorCount++; operatorCount > maxOperators {
+				f.addf(t.Range, "the file has more than %d operators; split it, or use the Go form", maxOperators)
+				return false
+			}
 		}
 	}
 	return true
@@ -411,5 +374,5 @@ var operators = []hclsyntax.TokenType{
 	hclsyntax.TokenPlus, hclsyntax.TokenMinus, hclsyntax.TokenStar, hclsyntax.TokenSlash, hclsyntax.TokenPercent,
 	hclsyntax.TokenEqualOp, hclsyntax.TokenNotEqual, hclsyntax.TokenLessThan, hclsyntax.TokenLessThanEq,
 	hclsyntax.TokenGreaterThan, hclsyntax.TokenGreaterThanEq, hclsyntax.TokenAnd, hclsyntax.TokenOr, hclsyntax.TokenBang,
-	hclsyntax.TokenQuestion, hclsyntax.TokenFatArrow, hclsyntax.TokenEllipsis, hclsyntax.TokenDoubleColon,
+	hclsyntax.TokenQuestion,
 }

@@ -15,18 +15,10 @@ import (
 
 // joinTemplate joins the parts of a quoted string. Only placeholders may be interpolated, and they are kept as ${NAME}.
 func (f *sourceFile) joinTemplate(parts []hclsyntax.Expression) (string, bool) {
-	check := syntax.CheckPlaceholder
-	if f.checkPlaceholder != nil {
-		check = f.checkPlaceholder
-	}
-
+	check := f.placeholderCheck()
 	var out, text strings.Builder // text holds the literal parts since the last placeholder
-	escape := escape
 	for _, part := range parts {
 		switch part := part.(type) {
-		case variableTextExpr:
-			text.WriteString(part.text)
-			escape = intent.Literal // escape every "${", so that a variable's value cannot form a placeholder
 		case *hclsyntax.LiteralValueExpr:
 			if part.Val.IsNull() || part.Val.Type() != cty.String {
 				f.addf(part.Range(), "unexpected ${%s}; write the value itself, or $${ for a literal ${", f.sourceText(part.Range()))
@@ -47,6 +39,14 @@ func (f *sourceFile) joinTemplate(parts []hclsyntax.Expression) (string, bool) {
 		}
 	}
 	return out.String() + escape(text.String()), true
+}
+
+// placeholderCheck returns the check for the names of placeholders in the attribute that is being decoded.
+func (f *sourceFile) placeholderCheck() func(name string) error {
+	if f.checkPlaceholder != nil {
+		return f.checkPlaceholder
+	}
+	return syntax.CheckPlaceholder
 }
 
 // literalText returns the text of a string literal. HCL normalizes Unicode to NFC; for a literal with \u escapes,
@@ -98,8 +98,8 @@ func mapStrings(list []string, transform func(string) string) (out []string) {
 	return out
 }
 
-// checkInterpolation refuses an interpolation that is more than a name, such as a shell's ${HOME:-/tmp}, for which the
-// parser would only complain about operators. It reports whether parsing may go on. tokens begins with the "${".
+// checkInterpolation refuses an interpolation that is more than a name and uses no variable or local, such as a shell's
+// ${HOME:-/tmp}, for which the parser's message would not help. It reports whether parsing may go on. tokens begins with the "${".
 func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
 	if !f.checkQualifiedPlaceholder(tokens) {
 		return false
@@ -109,7 +109,7 @@ func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
 		end++
 	}
 	isQualified := tokens[end].Type == hclsyntax.TokenOBrack && tokens[end+1].Type == hclsyntax.TokenOQuote // as in app["prod/db"]
-	if tokens[end].Type == hclsyntax.TokenTemplateSeqEnd || isQualified {
+	if tokens[end].Type == hclsyntax.TokenTemplateSeqEnd || isQualified || mentionsNamedValue(tokens[1:]) {
 		return true
 	}
 	name, _, closed := bytes.Cut(f.src[tokens[0].Range.End.Byte:], []byte("}"))
@@ -118,6 +118,19 @@ func (f *sourceFile) checkInterpolation(tokens hclsyntax.Tokens) bool {
 		return true // leave the error to the HCL parser
 	}
 	f.addf(tokens[1].Range, "%v", err)
+	return false
+}
+
+// mentionsNamedValue reports whether "var." or "local." occurs before the next interpolation begins or ends.
+func mentionsNamedValue(tokens hclsyntax.Tokens) bool {
+	for i, t := range tokens {
+		switch {
+		case t.Type == hclsyntax.TokenTemplateSeqEnd, t.Type == hclsyntax.TokenTemplateInterp:
+			return false
+		case t.Type == hclsyntax.TokenIdent && isNamedValueRoot(string(t.Bytes)) && tokens[i+1].Type == hclsyntax.TokenDot:
+			return true
+		}
+	}
 	return false
 }
 

@@ -25,19 +25,27 @@ func (f *sourceFile) scalarText(e hclsyntax.Expression) (string, bool) {
 		return f.joinTemplate([]hclsyntax.Expression{e.Wrapped})
 	case *hclsyntax.LiteralValueExpr:
 		return f.literalValueText(e)
-	case variableTextExpr:
-		return intent.Literal(e.text), true
-	case *hclsyntax.UnaryOpExpr:
-		if text, ok := f.scalarText(e.Val); ok && e.Op == hclsyntax.OpNegate {
-			return "-" + text, true
+	case computedText:
+		if _, err := syntax.ExpandWith(e.text, f.placeholderCheck(), func(string) (string, error) { return "", nil }); err != nil {
+			f.addf(e.Range(), "%v", err)
+			return "", false
 		}
-		return "", false
+		return e.text, true
+	case *hclsyntax.UnaryOpExpr:
+		if isNegativeNumber(e) {
+			return "-" + f.sourceText(e.Val.Range()), true
+		}
 	case *hclsyntax.ScopeTraversalExpr:
 		f.addf(e.Range(), "unexpected %s; a string stands in quotes", f.traversalText(e.Traversal))
 		return "", false
 	}
 	f.addf(e.Range(), "want a plain value here: a string, a number, true or false")
 	return "", false
+}
+
+func isNegativeNumber(e *hclsyntax.UnaryOpExpr) bool {
+	literal, ok := e.Val.(*hclsyntax.LiteralValueExpr)
+	return ok && e.Op == hclsyntax.OpNegate && literal.Val.Type() == cty.Number
 }
 
 func (f *sourceFile) literalValueText(e *hclsyntax.LiteralValueExpr) (string, bool) {

@@ -85,7 +85,7 @@ func TestEachMisuseOfAVariableGivesOneSpecificError(t *testing.T) {
 		{"variable \"a\" {}\nvariable \"a\" {}", "a", "", "f.hcl:2:10: variable \"a\" is declared twice"},
 		{"variable \"a\" {}\napp \"a\" {\n name = var.a\n run { command = [\"a\"] }\n}", "a", "A\nb", "f.hcl:3:9: name: "},
 		{"variable \"a\" {}\napp \"a-${var.a}\" {}", "a", "b", `write name = "web-${var.env}"`},
-		{`variable "a" {}` + uses(strings.Repeat("var.a,", 5000)), "a", strings.Repeat("x", maxFile/4000), "the variables add more than"},
+		{`variable "a" {}` + uses(strings.Repeat("var.a,", 5000)), "a", strings.Repeat("x", maxFile/4000), "variables and locals add more than"},
 	} {
 		o := Options{}
 		if c.name != "" {
@@ -104,8 +104,8 @@ func FuzzVariableStaysText(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		in, err := Options{Vars: map[string]string{"v": value}}.Parse("f.hcl", []byte("variable \"v\" {}\n"+
-			`app "a" {`+"\n"+`run { command = ["a", var.v, "${var.v}", "${var.v}{state.dir}${var.v}${copy.n}"] }`+"\n}"))
+		in, err := Options{Vars: map[string]string{"v": value}}.Parse("f.hcl", []byte("variable \"v\" {}\nlocals { v = var.v == \"\" ? \"\" : \"${var.v}\" }\n"+
+			`app "a" {`+"\n"+`run { command = ["a", var.v, "${var.v}", "${var.v}{state.dir}${local.v}${copy.n}"] }`+"\n}"))
 		if err != nil {
 			if len(value) < 100 && strings.ToValidUTF8(value, "\x00") == strings.ReplaceAll(value, "\x00", "") {
 				t.Fatal(err)

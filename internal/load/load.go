@@ -48,16 +48,16 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 
 // Read loads declarations from a path. A file may be HCL or Compose. A directory may hold HCL files, a Compose project or a
 // Go main package. The path "-" reads HCL, Compose or JSON from standard input. The returned Project is nil unless the input
-// is Compose.
+// is Compose. The paths in ProjectOptions.Files are read with path as one input.
 func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
+	if err := refuseMixedForms(path, l.Project.Files); err != nil {
+		return intent.Intents{}, nil, err
+	}
 	in, err := l.readNonCompose(ctx, path)
 	if found, ok := errors.AsType[*composeDetected](err); ok {
 		return l.readProject(ctx, path, found.stdin)
 	}
-	switch flag := l.Project.firstSetFlag(); {
-	case err == nil && len(l.Project.Files) > 0:
-		err = api.Invalidf("read intents %s: only Compose files are merged; name one file, or a directory to read all its *.hcl", textfile.QuoteArgForMessage(path))
-	case err == nil && flag != "":
+	if flag := l.Project.firstSetFlag(); err == nil && flag != "" {
 		err = api.Invalidf("read intents %s: %s is for Compose projects; leave it out", textfile.QuoteArgForMessage(path), flag)
 	}
 	return in, nil, err
@@ -81,6 +81,9 @@ func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents
 		}
 
 		b = textfile.Decode(b)
+		if len(l.Project.Files) > 0 && !isCompose(b) {
+			return intent.Intents{}, api.Invalidf("read intents: only a Compose file on standard input can be read with other paths; save the input as a file")
+		}
 		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
 			in, err := parseJSONIntents("standard input", b)
 			return in, cmp.Or(err, l.refuseVars())
@@ -105,7 +108,7 @@ func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents
 	if kind == sourceYAML {
 		return l.readYAML(path)
 	}
-	in, err := l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
+	in, err := l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePaths(path, l.Project.Files...) })
 	if info, statErr := os.Stat(path); err != nil && statErr == nil && info.Mode().IsRegular() {
 		if text, _ := readLimited(path); units.IsUnit(path, text) {
 			return in, unitFileError(path)

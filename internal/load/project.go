@@ -12,8 +12,8 @@ import (
 
 // ProjectOptions say how a Compose project is read. Most are options of docker compose.
 type ProjectOptions struct {
-	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
-	// was named with -f. If either field is set, the default override file is not read.
+	// Files are further Compose files, which are merged into the first one in this order, or further paths with HCL.
+	// Explicit is set if the first file was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
 	Name     string // project name; default: the value of --set, or else the name that Compose would choose

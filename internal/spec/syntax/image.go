@@ -48,6 +48,11 @@ func IsImagePath(s string) bool {
 		!strings.Contains(s, ":") && slices.ContainsFunc([]string{".tar", ".tar.gz", ".tgz", ".tar.zst"}, func(p string) bool { return strings.HasSuffix(s, p) })
 }
 
+// IsRemoteContext reports whether the context of a build is a URL or a git repository, and not a local directory.
+func IsRemoteContext(s string) bool {
+	return slices.ContainsFunc([]string{"https://", "http://", "git://", "ssh://", "git@"}, func(p string) bool { return strings.HasPrefix(s, p) })
+}
+
 // IsRootUser reports whether user, a container's USER or USER:GROUP as in Run.User, is root. An empty user is root.
 func IsRootUser(user string) bool {
 	name, _, _ := strings.Cut(user, ":")

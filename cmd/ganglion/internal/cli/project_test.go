@@ -204,7 +204,7 @@ func TestApplyAcceptsComposeOptions(t *testing.T) {
 		expect(t, m, 0, `app "blog-tool"`, "", "compose -p blog --profile admin "+first)
 		expect(t, m, 0, "3 apps", "", "validate --accept all --profile admin "+first+" "+more)
 		expect(t, m, exitUsage, "--profile is for Compose projects", "", "apply --profile admin "+dir+"/web.hcl")
-		expect(t, m, exitUsage, "only Compose files are merged", "", "validate "+dir+"/web.hcl "+more)
+		expect(t, m, exitUsage, "name only HCL, only Compose files, or one Go program", "", "validate "+dir+"/web.hcl "+more)
 
 		mesh := client.New(hidden.With(client.Config{}, m.Up()[0].Client))
 		d, err := mesh.LoadWith(t.Context(), first, client.LoadOptions{Offline: true})
