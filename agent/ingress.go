@@ -29,6 +29,7 @@ func (i *ingressParts) build(m *meshMember) {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: m.network.directory, Secrets: m.secrets.cache, Traffic: m.cfg.seams().Traffic, Routes: m.cfg.seams().Routes, Logger: m.log,
+		Requests: m.cfg.seams().Requests,
 		Rerouted: func() { wakeup.Send(i.failing.Changed) },
 		Reported: func(fault string) {
 			m.warnings.Set(troubles.HostIngress, "ingress", fault)

@@ -322,6 +322,9 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	if route := h.mesh.cfg.Routes; route != nil {
 		fake.Routes = func(t proxy.Table) { route(h.Name, t) }
 	}
+	if stored := h.mesh.cfg.Requests; stored != nil {
+		fake.Requests = func(app string) proxy.Records { return stored(h.Name, app) }
+	}
 	fake.DialCopy = acceptAtEachPort
 	if dial := h.mesh.cfg.DialCopy; dial != nil {
 		fake.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }

@@ -77,8 +77,9 @@ type Config struct {
 	Sample     func(host string, req peerapi.SampleRequest) peerapi.Samples
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
 	Inspect    func(host string, req peerapi.InspectRequest) peerapi.Inspection
-	// Routes and DialCopy are such seams too. Without DialCopy, each port of a copy accepts connections.
+	// Routes, Requests and DialCopy are such seams too. Without DialCopy, each port of a copy accepts connections.
 	Routes   func(host string, table proxy.Table)
+	Requests func(host, app string) proxy.Records
 	DialCopy func(ctx context.Context, host, port string) (net.Conn, error)
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
 	Maintain func(host string, order state.MaintenanceOrder) error

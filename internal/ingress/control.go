@@ -31,15 +31,17 @@ type controlRequest struct {
 	Table        *proxy.Table `json:"table,omitempty"`       // the new routing table; nil keeps the current one
 	Certificates certificates `json:"certificates,omitzero"` // the new certificates; nil keeps the current ones
 	Traffic      bool         `json:"traffic,omitempty"`
-	Sockets      bool         `json:"sockets,omitempty"` // asks for the listening sockets
+	Sockets      bool         `json:"sockets,omitempty"`     // asks for the listening sockets
+	RequestsOf   string       `json:"requests_of,omitempty"` // asks for the stored requests of this app
 }
 
 // controlAnswer is the ingress process's reply to a controlRequest. On the wire it follows one byte that carries the
 // sockets' file descriptors.
 type controlAnswer struct {
-	Ports   ports           `json:"ports,omitzero"` // ports on which the process accepts connections
-	Why     string          `json:"why,omitempty"`  // why the process cannot open its ports
-	Traffic []proxy.Traffic `json:"traffic,omitempty"`
+	Ports    ports           `json:"ports,omitzero"` // ports on which the process accepts connections
+	Why      string          `json:"why,omitempty"`  // why the process cannot open its ports
+	Traffic  []proxy.Traffic `json:"traffic,omitempty"`
+	Requests proxy.Records   `json:"requests,omitzero"` // nil from a process of a release that stores none
 
 	sockets []net.Listener
 }

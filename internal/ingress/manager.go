@@ -62,6 +62,8 @@ type Config struct {
 	LogFile func(workload.CopyID) string
 	// Traffic counts requests on a simulated host. Optional.
 	Traffic func(proxy.Table) []proxy.Traffic
+	// Requests returns the stored requests of an app on a simulated host. Optional.
+	Requests func(app string) proxy.Records
 	// Routes gets each new table of a simulated host. Optional.
 	Routes func(proxy.Table)
 }
@@ -74,6 +76,9 @@ type Manager struct {
 	wake       chan struct{} // wakes Run; capacity 1
 	adopted    chan []workload.Handle
 	tableStore tableStore
+	// fetching has an element while stored requests are fetched. The process answers one call at a time, so a queue of
+	// readers would delay its tables and fail its health check.
+	fetching chan struct{}
 
 	mu       sync.Mutex
 	assigned state.HostAssignments
@@ -94,6 +99,7 @@ type reportedIngressState struct {
 // across a restart of the agent.
 func New(cfg Config) *Manager {
 	k := &Manager{cfg: cfg, wake: make(chan struct{}, 1), adopted: make(chan []workload.Handle, 1), changed: make(chan struct{})}
+	k.fetching = make(chan struct{}, 1)
 	k.tableStore.dir, k.tableStore.log = cfg.Dir, cfg.Logger
 	_, err := os.Stat(cfg.Dir)
 	k.current.runs = err == nil

@@ -166,6 +166,9 @@ func (p *process) handle(r controlRequest) controlAnswer {
 	if r.Traffic {
 		a.Traffic = p.server.Traffic()
 	}
+	if r.RequestsOf != "" {
+		a.Requests = p.server.Requests(r.RequestsOf)
+	}
 	if !r.Sockets {
 		a.sockets = nil
 	}

@@ -67,6 +67,8 @@ type Seams struct {
 	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
 	// or Driver, in which no ingress process runs.
 	Traffic func(proxy.Table) []proxy.Traffic
+	// Requests returns the requests to an app that the ingress has stored. It is for the same tests as Traffic.
+	Requests func(app string) proxy.Records
 	// Routes is called with each new routing table of the ingress. It is for the same tests as Traffic.
 	Routes func(proxy.Table)
 	// DialCopy replaces TCP for the checks of copies, and for the probes of their routed ports.

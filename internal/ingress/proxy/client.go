@@ -26,8 +26,9 @@ type client struct {
 	http.ResponseWriter
 	request      *http.Request
 	shuttingDown *atomic.Bool
-	status       int   // status code of the response; 0 if none was set
-	written      int64 // bytes of the response body so far
+	id           [1]string // the request's id, as the value of a header
+	status       int       // status code of the response; 0 if none was set
+	written      int64     // bytes of the response body so far
 
 	// The next two fields are only for HTTP/2, where a client can stall one stream while it still reads the connection.
 	stallTimer *time.Timer
@@ -44,8 +45,8 @@ type client struct {
 	bodyErr    error // error of the request body, which is the client's fault
 }
 
-func (c *client) beginRequest(w http.ResponseWriter, r *http.Request, shuttingDown *atomic.Bool) {
-	c.ResponseWriter, c.request, c.shuttingDown = w, r, shuttingDown
+func (c *client) beginRequest(w http.ResponseWriter, r *http.Request, id string, shuttingDown *atomic.Bool) {
+	c.ResponseWriter, c.request, c.id[0], c.shuttingDown = w, r, id, shuttingDown
 	c.bodyUnread, c.bodyTimeLeft = r.ContentLength != 0, bodyTimeout
 }
 
@@ -75,7 +76,11 @@ func (c *client) finishRequest() {
 	}
 }
 
+// setIDHeader must run just before each header is sent, because ReverseProxy clears the header after an interim response.
+func (c *client) setIDHeader() { c.Header()[requestIDHeader] = c.id[:] }
+
 func (c *client) WriteHeader(code int) {
+	c.setIDHeader()
 	if code >= http.StatusOK {
 		c.status = code
 		h := c.Header()
@@ -93,6 +98,9 @@ func (c *client) WriteHeader(code int) {
 }
 
 func (c *client) Write(p []byte) (int, error) {
+	if c.status == 0 {
+		c.setIDHeader()
+	}
 	if c.request.ProtoMajor == 2 {
 		defer c.startWriteTimer().Stop()
 		c.unflushed = true
@@ -131,6 +139,7 @@ func (c *client) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	c.status = http.StatusSwitchingProtocols
+	c.setIDHeader()
 	return upgradedConn{conn, buffered.Reader}, buffered, nil
 }
 

@@ -33,6 +33,8 @@ type exchange struct {
 	peer    remotePeer
 	table   *routing
 	begun   time.Time
+	path    string        // escaped as in the URL
+	store   *requestStore // gets the request when it ends; nil without a route, and once it has the request
 
 	upload    *upload   // the buffered request body; nil if there is no body, and for gRPC
 	waitStart time.Time // when the wait for a copy began
@@ -54,11 +56,12 @@ type exchange struct {
 	code            int // status code of the backend's response; reset to 0 once added to the metrics
 	took            time.Duration
 	answer          responseBody
+	brokenOff       bool        // the copy has cut its response short
 	stopStreamWatch func() bool // unregisters the shutdown hook of a streaming response; nil for other responses
 }
 
 func (e *exchange) forward(route *Route) {
-	e.target, e.routePath, e.sticky = route.target(), route.Path, route.Sticky
+	e.routePath, e.sticky = route.Path, route.Sticky
 	e.from.client = clientSetOf(e.peer.client)
 	e.grpc = e.request.ProtoMajor == 2 && hasContentType(e.request.Header, "application/grpc")
 	e.openCounter = e.table.pools[e.target].noCopyCounter
@@ -80,6 +83,7 @@ func hasContentType(h http.Header, mediaType string) bool {
 func (e *exchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops parameters with ";"
 	e.peer.setForwarded(r.Out.Header, r.In)
+	r.Out.Header[requestIDHeader] = e.client.id[:]
 	r.Out.Trailer = nil            // ReverseProxy would announce the trailers of a request, but not send them
 	delete(r.Out.Header, "Expect") // net/http answers it when the body is first read
 	// Refuse an upgrade to HTTP/2, after which the client's requests would reach the copy unchecked. Also refuse an upgrade
@@ -97,6 +101,7 @@ func (e *exchange) onResponse(resp *http.Response) error {
 	if e.code < http.StatusContinue || e.code > 999 { // an invalid status, possible only in HTTP/2, would make WriteHeader panic
 		return errStatus
 	}
+	delete(resp.Header, requestIDHeader) // the client gets only the id of the ingress
 	if e.sticky {
 		e.setStickyCookie(resp.Header)
 	}
@@ -108,6 +113,9 @@ func (e *exchange) onResponse(resp *http.Response) error {
 
 	// Add a streaming response, such as a WebSocket, to the metrics now rather than when it ends. It may stay open for days,
 	// until the backend stops.
+	if !e.grpc {
+		e.storeOpenStream(e.code)
+	}
 	e.countRequest(e.code)
 	stream := resp.Body
 	e.stopStreamWatch = context.AfterFunc(e.server.streams, func() { stream.Close() })
@@ -175,7 +183,7 @@ func (e *exchange) finish() {
 		return
 	}
 	if _, bodyErr := e.client.requestBodyState(); e.answer.broken && bodyErr == nil && e.request.Context().Err() == nil {
-		e.code = http.StatusBadGateway
+		e.code, e.brokenOff = http.StatusBadGateway, true
 	}
 	if paths := e.table.pools[e.target].noCopyCounter.paths; e.code < http.StatusBadRequest {
 		paths.recordWorkingPath(e.request.URL.Path)

@@ -91,13 +91,14 @@ func (p remotePeer) originalClient(chain string, trusted []netip.Prefix) netip.A
 	return origin
 }
 
-// isClientForwardingHeader reports whether key is a header from which apps commonly read the client's address or scheme.
+// isClientForwardingHeader reports whether key is a header from which apps commonly read the client's address or scheme, or
+// the request's id.
 func isClientForwardingHeader(key string) bool {
 	if strings.Contains(key, "_") {
 		key = http.CanonicalHeaderKey(strings.ReplaceAll(key, "_", "-"))
 	}
 	switch key {
-	case "Forwarded", "X-Real-Ip", "X-Client-Ip", "Client-Ip", "True-Client-Ip", "Cf-Connecting-Ip":
+	case "Forwarded", "X-Real-Ip", "X-Client-Ip", "Client-Ip", "True-Client-Ip", "Cf-Connecting-Ip", requestIDHeader:
 		return true
 	}
 	return strings.HasPrefix(key, "X-Forwarded")

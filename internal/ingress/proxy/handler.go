@@ -7,14 +7,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
 const (
 	challengePath  = "/.well-known/acme-challenge/"
 	maxTokenLength = 256
-	maxLogged      = 1024 // bytes logged of each value that a client controls
 )
 
 // ServeHTTP answers a request itself, or forwards it to a copy.
@@ -22,7 +19,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.handlers.RLock()
 	defer s.handlers.RUnlock()
 	x := &exchange{server: s, request: r, table: s.routing.Load(), begun: time.Now()}
-	x.client.beginRequest(w, r, &s.shuttingDown)
+	x.peer = peerOf(r, x.table.Trusted)
+	x.client.beginRequest(w, r, x.peer.requestID(r), &s.shuttingDown)
 	defer x.client.finishRequest()
 	w = &x.client
 
@@ -32,9 +30,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, "ok")
 		return
 	}
-	if x.peer = peerOf(r, x.table.Trusted); x.table.AccessLog {
-		defer x.logAccess()
-	}
+	x.path = path
+	defer x.record()
 
 	site := lookupByName(x.table.sites, name)
 	if site == nil {
@@ -53,6 +50,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	route, ambiguous := site.match(path)
+	if route != nil {
+		x.target, x.store = route.target(), x.table.stores[route.App]
+	}
 	switch {
 	case ambiguous:
 		http.Error(w, `the path is ambiguous: send it without "..", "//" and escaped slashes`, http.StatusBadRequest)
@@ -86,14 +86,6 @@ func (e *exchange) redirectOrigin(name string, route *Route) string {
 		port = strconv.Itoa(e.table.HTTPSPort)
 	}
 	return scheme + strings.TrimSuffix(name+":"+port, ":")
-}
-
-// logAccess writes the request's line in the access log. It leaves out the query, which often holds a token.
-func (e *exchange) logAccess() {
-	clipped := func(s string) string { return clip.Prefix(s, maxLogged) }
-	e.server.log.Info("request", "client", e.peer.client, "method", clipped(e.request.Method),
-		"host", clipped(e.request.Host), "path", clipped(e.request.URL.EscapedPath()),
-		"status", cmp.Or(e.client.status, http.StatusOK), "bytes", e.client.written, "ms", time.Since(e.begun).Milliseconds(), "app", e.target.app)
 }
 
 // answerChallenge answers an ACME HTTP-01 challenge statelessly, for any token. That is safe because the response is valid

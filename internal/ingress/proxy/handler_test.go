@@ -92,7 +92,7 @@ func TestForwardedHeaders(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	table := web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
-		req.Header.WriteSubset(w, map[string]bool{"User-Agent": true})
+		req.Header.WriteSubset(w, map[string]bool{"User-Agent": true, requestIDHeader: true})
 	}))
 	table.Routes[0].Plain = false
 	r.SetTable(table)

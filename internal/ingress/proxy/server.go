@@ -69,7 +69,8 @@ type routing struct {
 	Table
 	sites    map[string]*virtualHost
 	pools    map[appPort]*pool
-	replaced chan struct{} // closed when a new routing table replaces this one
+	stores   map[string]*requestStore // by app
+	replaced chan struct{}            // closed when a new routing table replaces this one
 }
 
 type appPort struct{ app, port string }
@@ -101,7 +102,7 @@ func (s *Server) SetTable(t Table) {
 	defer s.mu.Unlock()
 	next := &routing{
 		sites: map[string]*virtualHost{}, pools: map[appPort]*pool{}, replaced: make(chan struct{}),
-		Table: t,
+		Table: t, stores: storesFor(t.Routes, s.routing.Load().stores),
 	}
 	oldEndpoints := s.endpoints
 	s.endpoints = map[netip.AddrPort]*endpoint{}

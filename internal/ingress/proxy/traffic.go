@@ -124,6 +124,7 @@ func (s *Server) Traffic() []Traffic {
 }
 
 type requestCounter struct {
+	version     string
 	unusedSince time.Time // when this app version was removed from the routing table; guarded by Server.mu
 	open        atomic.Int64
 	// paths tracks the URL paths that have succeeded. It covers all versions of the app, so only the app-wide counter has
@@ -235,6 +236,7 @@ func (cs counters) counterFor(app, version string) *requestCounter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
 		cs[key] = &requestCounter{
+			version: version,
 			waiting: map[*exchange]struct{}{},
 			counts:  Traffic{Codes: map[int]uint64{}, Copies: map[int]CopyTraffic{}, FailedByClient: map[uint8]uint64{}},
 		}
