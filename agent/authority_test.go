@@ -252,6 +252,8 @@ var endpoints = []struct {
 	{"GET /v1/logs/{app}", "/v1/logs/none", nil, anyMember},
 	{"GET /v1/runs/{app}", "/v1/runs/none", nil, anyMember},
 	{"GET /v1/local/runs/{app}", "/v1/local/runs/none", nil, anyMember},
+	{"GET /v1/requests/{app}", "/v1/requests/none", nil, anyMember},
+	{"GET /v1/local/requests/{app}", "/v1/local/requests/none", nil, anyMember},
 	{"GET /v1/local/logs/{app}", "/v1/local/logs/none", nil, anyMember},
 	{"GET /v1/local/logs/{app}/{n}", "/v1/local/logs/none/0", nil, anyMember},
 	{"POST /v1/exec/{app}", "/v1/exec/none", nil, "handed-on operator local"},

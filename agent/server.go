@@ -12,7 +12,7 @@ func (m *meshMember) buildAPI(host *hostInfo) {
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Control: m.control, Assignments: m.assignments, NoLeader: host.NoLeader,
 		Copies: m.copies.Manager, Outputs: m.driver.outputs, Data: m.data.Manager, Mirrors: m.data.Mirrors, Redact: m.secrets.cache.Redact,
-		Recorder: m.events.recorder, Stream: m.events.stream, Emit: m.events.emit, Logger: m.log,
+		Requests: m.ingress.Requests, Recorder: m.events.recorder, Stream: m.events.stream, Emit: m.events.emit, Logger: m.log,
 	})
 }
 

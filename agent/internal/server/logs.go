@@ -24,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
@@ -42,6 +43,7 @@ type outputAPI struct {
 	data        *volumes.Manager
 	outputs     *output.Store
 	redact      func(app, text string) string
+	requests    func(ctx context.Context, app string) (proxy.Records, error)
 	emit        func(eventlog.Draft)
 	log         *slog.Logger
 }

@@ -172,6 +172,8 @@ func (s *Server) addStreamRoutes() {
 	s.HandleFunc("GET /v1/local/logs/{app}/{n}", route{rights.ReadApp, s.output.getLocalLogs})
 	s.HandleFunc("GET /v1/runs/{app}", route{rights.ReadApp, s.output.getRuns})
 	s.HandleFunc("GET /v1/local/runs/{app}", route{rights.ReadApp, s.output.getLocalRuns})
+	s.HandleFunc("GET /v1/requests/{app}", route{rights.ReadApp, s.output.getRequests})
+	s.HandleFunc("GET /v1/local/requests/{app}", route{rights.ReadApp, s.output.getLocalRequests})
 	s.HandleFunc("POST /v1/exec/{app}", route{rights.ExecApp, s.output.postExec})
 	s.HandleFunc("POST /v1/local/exec/{app}/{n}", route{rights.ExecApp, s.output.postLocalExec})
 	s.HandleFunc("POST /v1/one-offs/{app}/{host}/{id}", route{rights.ExecApp, s.output.postRunOneOff})

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/mirrors"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
@@ -37,6 +38,9 @@ type Config struct {
 	Data    *volumes.Manager
 	Mirrors *mirrors.Manager
 	Redact  func(app, text string) string // masks secrets in the output of copies
+
+	// Requests returns the requests to an app that the ingress of this host has stored.
+	Requests func(ctx context.Context, app string) (proxy.Records, error)
 
 	Recorder *eventlog.Recorder
 	Stream   *eventlog.Stream // nil: nats_stream is off
@@ -77,7 +81,7 @@ func New(cfg Config) *Server {
 		events: &eventsAPI{pool: m.Pool, connections: m.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger},
 		output: &outputAPI{
 			control: cfg.Control, self: m.Self, pool: m.Pool, connections: m.Links, copies: cfg.Copies, data: cfg.Data,
-			outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
+			outputs: cfg.Outputs, redact: cfg.Redact, requests: cfg.Requests, emit: cfg.Emit, log: cfg.Logger,
 		},
 	}
 

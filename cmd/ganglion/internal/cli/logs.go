@@ -35,6 +35,7 @@ type logsCmd struct {
 	showTimes    bool
 	version      string // print only the output of this app version
 	runs         bool   // --runs: list the app's runs instead of printing output
+	requests     bool   // --requests: list the requests of the ingress instead of printing output
 	runNumber    int    // print only this run, where 1 is the latest; 0: all runs
 	format       *outputFormat
 	showCopyName bool                    // lines begin with the name of their copy
@@ -58,7 +59,11 @@ lines. A time of day is the last such moment in your time zone.
 
 --runs lists the runs of a job, or the placements of another app's copies, with
 time, host and exit code. --run N prints the output of one of them. With
---grep, --since or --until, the list has only the runs that match.`,
+--grep, --since or --until, the list has only the runs that match.
+
+--requests lists the last 1000 requests to the routes of an app, from all hosts,
+with the X-Request-Id that the copy and the client got. --grep then matches the
+id, the status or the path.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
@@ -72,6 +77,7 @@ time, host and exit code. --run N prints the output of one of them. With
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host")
 	cmd.Flags().BoolVar(&v.runs, "runs", false, "list the last 20 runs, or as many as --tail says")
 	cmd.Flags().IntVar(&v.runNumber, "run", 0, "only the output of this run; 1 is the latest")
+	cmd.Flags().BoolVar(&v.requests, "requests", false, "list the requests that the ingress has taken for the app")
 	v.format = formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -93,6 +99,8 @@ func (l *logsCmd) checkFlags(oneRun bool) error {
 		return usagef("logs: --tail %d: want a number of lines", l.tail)
 	case oneRun && (l.runNumber < 1 || l.runNumber > maxRunNumber):
 		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", l.runNumber)
+	case l.requests && (l.runs || oneRun || l.follow):
+		return usagef("logs: --requests prints a list, and takes no --runs, --run or --follow; for the newest requests, use --since 1m")
 	case l.runs && (oneRun || l.follow || l.version != ""):
 		return usagef("logs: --runs prints a list, and takes no --run, --follow or --version; leave out --runs to get output")
 	case l.target.project != "" && (l.runs || oneRun || l.version != ""):
@@ -122,6 +130,9 @@ func (l *logsCmd) run(ctx context.Context) error {
 	query, err := l.options()
 	if err != nil {
 		return err
+	}
+	if l.requests {
+		return l.printRequests(ctx, query)
 	}
 	list, err := l.listCopies(ctx)
 	if err != nil {
