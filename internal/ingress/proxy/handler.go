@@ -31,7 +31,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	x.path = path
-	defer x.record()
+	defer x.storeAndLog()
 
 	site := lookupByName(x.table.sites, name)
 	if site == nil {

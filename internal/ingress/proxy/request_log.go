@@ -56,8 +56,8 @@ func (r *Request) severity() severity {
 	return succeeded
 }
 
-// describe returns the record of the request, whose client has got the given status.
-func (e *exchange) describe(status int) Request {
+// newRecord returns the record of the request, whose client has got the given status.
+func (e *exchange) newRecord(status int) Request {
 	r := Request{ID: e.client.id[0], Time: e.begun, Took: time.Since(e.begun), Method: e.request.Method, Path: e.path, Status: status, Copy: -1}
 	if e.chosen != nil {
 		r.Copy, r.Version = e.chosen.copy, e.chosen.counter.version
@@ -80,9 +80,9 @@ func (e *exchange) grpcStatus() uint8 {
 	return grpcUnknown
 }
 
-// record adds the request to the store of its app, and to the access log if that is on. It runs when the request has ended.
-func (e *exchange) record() {
-	r := e.describe(cmp.Or(e.client.status, http.StatusOK))
+// storeAndLog adds the request to the store of its app, and to the access log if that is on. It runs when the request has ended.
+func (e *exchange) storeAndLog() {
+	r := e.newRecord(cmp.Or(e.client.status, http.StatusOK))
 	if e.brokenOff {
 		r.Status = http.StatusBadGateway
 	}
@@ -96,7 +96,7 @@ func (e *exchange) record() {
 
 // storeOpenStream adds a WebSocket or an event stream to the store when its answer begins, because it may stay open for days.
 func (e *exchange) storeOpenStream(status int) {
-	r := e.describe(status)
+	r := e.newRecord(status)
 	e.store.add(&r)
 	e.store = nil
 }

@@ -84,12 +84,12 @@ type Records []byte
 // Requests returns a copy of the stored requests of an app. It is not nil.
 func (s *Server) Requests(app string) Records {
 	if store := s.routing.Load().stores[app]; store != nil {
-		return store.records()
+		return store.copyRecords()
 	}
 	return Records{}
 }
 
-func (s *requestStore) records() Records {
+func (s *requestStore) copyRecords() Records {
 	all := Records{}
 	for i := range s {
 		all = append(all, s[i].copyRecords()...)

@@ -38,7 +38,7 @@ func TestFloodsDoNotReplaceFailures(t *testing.T) {
 	flood(stores["app1"], 2*maxStoredBytes/len(path), Request{Status: 500, Path: path})
 
 	kept := ""
-	for r := range storesFor(routesOfApps(2048), stores)["app0"].records().All() {
+	for r := range storesFor(routesOfApps(2048), stores)["app0"].copyRecords().All() {
 		kept += r.ID
 	}
 	want(t, "the failures", kept, "abc")
@@ -93,7 +93,7 @@ func TestARingReturnsItsLastRequests(t *testing.T) {
 				}
 			},
 			"": func(t *rapid.T) {
-				got := slices.Collect(s.records().All())
+				got := slices.Collect(s.copyRecords().All())
 				if len(got) < min(len(added), 1) || !slices.Equal(got, added[len(added)-len(got):]) {
 					t.Fatalf("got %v", got)
 				}
@@ -105,7 +105,7 @@ func TestARingReturnsItsLastRequests(t *testing.T) {
 func FuzzRecords(f *testing.F) {
 	s := storesFor(routesOfApps(1), nil)["app0"]
 	flood(s, 2, Request{ID: "id", Method: "GET", Path: "/page", Status: 200, Version: "v1"})
-	whole := s.records()
+	whole := s.copyRecords()
 	for n := range len(whole) + 1 {
 		f.Add([]byte(whole[:n]))
 	}
