@@ -10,6 +10,7 @@ const (
 	RiskOtherProject    RiskKind = "other-project"
 	RiskSecretChange    RiskKind = "secret-change"
 	RiskGeneratedSecret RiskKind = "generated-secret"
+	RiskForeignSecret   RiskKind = "foreign-secret"
 	RiskUnsetVariable   RiskKind = "unset-variable"
 	RiskBackupEnds      RiskKind = "backup-ends"
 	RiskShorterKeep     RiskKind = "shorter-keep"
@@ -52,6 +53,7 @@ var riskRules = []RiskRule{
 	{Kind: RiskOtherProject, Refuses: true, Summary: "The mesh has a Compose project of the same name, whose services are mostly different."},
 	{Kind: RiskSecretChange, Refuses: true, Summary: "An apply or a rollback would change or empty a secret of an app with data."},
 	{Kind: RiskGeneratedSecret, Refuses: true, Summary: "`secret set` would replace a generated value that an app uses."},
+	{Kind: RiskForeignSecret, Refuses: true, Summary: "A project would take a secret for its own that was set for another project, whose name overlaps."},
 	{Kind: RiskUnsetVariable, Refuses: true, Summary: "A deployed Compose service would lose the value of a variable that is not set now."},
 	{Kind: RiskBackupEnds, Refuses: true, list: backupWarningsOf, Summary: "An app would lose its backup or its mirror, or a target its `mesh` block."},
 	{Kind: RiskShorterKeep, Refuses: true, list: backupWarningsOf, Summary: "A shorter `keep` would remove backups for good."},

@@ -54,6 +54,10 @@ type SetSecretRequest struct {
 
 	IfMissing bool `json:"if_missing,omitempty"` // an existing secret keeps its value
 	NoRollout bool `json:"no_rollout,omitempty"` // start no rollout; each app gets the new value when it is next applied
+
+	// Project is the project that the secret is for; the secret's name begins with it. It decides who may set and use the
+	// secret if names overlap: "staging-eu-admin" could be a secret of "staging" or of "staging-eu".
+	Project string `json:"project,omitempty"`
 }
 
 // SetSecretResponse is the answer to a SetSecretRequest. Its Versions field has the apps that roll out the new value.

@@ -19,12 +19,14 @@ type TokenRequest struct {
 
 	// The following fields are for operators.
 
-	Name string       `json:"name,omitempty"` // the operator's name in history and events; default: the token's id
-	Can  topology.Can `json:"can,omitempty"`
-	Apps []string     `json:"apps,omitempty"` // apps that the token is limited to; without Apps and Set, it covers the whole mesh
-	Set  string       `json:"set,omitempty"`
+	Name string `json:"name,omitempty"` // the operator's name in history and events; default: the token's id
+	// Grants gives a level on each of some projects. It excludes Can, Apps and Set.
+	Grants []topology.Grant `json:"grants,omitempty"`
+	Can    topology.Can     `json:"can,omitempty"`
+	Apps   []string         `json:"apps,omitempty"` // apps that the token is limited to; without Apps and Set, it covers the whole mesh
+	Set    string           `json:"set,omitempty"`
 	// Confined allows only declarations that give an app no privileges on a host. That is the default for a token that
-	// can write and has Apps or Set.
+	// can operate or write, and has Grants, Apps or Set.
 	Confined bool `json:"confined,omitempty"`
 	// Unconfined turns that default off. The token can then run programs as root on any host.
 	Unconfined bool `json:"unconfined,omitempty"`
@@ -32,7 +34,7 @@ type TokenRequest struct {
 
 // Rights returns the rights that the request grants, with the default filled in.
 func (r TokenRequest) Rights() topology.Rights {
-	rights := topology.Rights{Can: r.Can, Apps: slices.Compact(slices.Sorted(slices.Values(r.Apps))), Set: r.Set, Confined: r.Confined}
+	rights := topology.Rights{Can: r.Can, Apps: slices.Compact(slices.Sorted(slices.Values(r.Apps))), Set: r.Set, Confined: r.Confined, Grants: r.Grants}
 	if rights.Unconfined() && !r.Unconfined {
 		rights.Confined = true
 	}
@@ -66,11 +68,12 @@ type TokenInfo struct {
 	Used    int        `json:"used"`    // number of uses so far; counted only if Uses sets a limit
 	Host    string     `json:"host,omitempty"`
 
-	Name     string       `json:"name,omitempty"`
-	Can      topology.Can `json:"can,omitempty"`
-	Apps     []string     `json:"apps,omitempty"`
-	Set      string       `json:"set,omitempty"`
-	Confined bool         `json:"confined,omitempty"`
+	Name     string           `json:"name,omitempty"`
+	Can      topology.Can     `json:"can,omitempty"`
+	Apps     []string         `json:"apps,omitempty"`
+	Set      string           `json:"set,omitempty"`
+	Confined bool             `json:"confined,omitempty"`
+	Grants   []topology.Grant `json:"grants,omitempty"`
 
 	Created time.Time `json:"created,omitzero"` // creation time; tokens of earlier releases lack both Created and By
 	By      string    `json:"by,omitempty"`
@@ -82,7 +85,7 @@ type Operator struct {
 	Name    string     `json:"name"`
 	Expires *time.Time `json:"expires"` // when the operator's token expires; null if never
 	topology.Rights
-	// Withheld maps app names to the reason why access is denied even though the token lists the app. It applies only to
+	// Withheld maps app names to the reason why they can only be read even though the token lists the app. It applies only to
 	// tokens that are restricted to unprivileged apps (TokenRequest.Confined).
 	Withheld map[string]string `json:"withheld,omitempty"`
 }

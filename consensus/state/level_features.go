@@ -61,6 +61,8 @@ var features = []Feature{
 		"state.App.KeepsWorkers", "state.PutIntents.Exposes", "state.EnrolHost.Exposes",
 	}},
 	{Level: WriterLevel, Name: "a token with --unconfined", Fields: []string{"state.TokenTerms.Unconfined"}},
+	{Level: WriterLevel, Name: "a token with --grant", Fields: []string{"topology.Rights.Grants", "topology.Rights.Privileged"}},
+	{Level: WriterLevel, Name: "secret set with a token for a project", Fields: []string{"state.PutSecret.Set"}},
 	{Level: WriterLevel, Name: "clients of a port", Fields: []string{"intent.Port.Clients"}, onHosts: true},
 	{Level: WriterLevel, Name: `"private" in clients of a route`, form: formOf(func(r intent.Route) bool { return r.Clients.HasPrivate() })},
 	{Level: WriterLevel, Name: "private_ranges", Fields: []string{"state.NetworkSettings.Private"}},

@@ -32,8 +32,8 @@ type Secret struct {
 	// Values holds the current version, every version that a copy runs with or could be rolled back to, and the retired
 	// versions. It is ordered by version.
 	Values []SecretValue `json:"values"`
-	// Set is the project whose apply created this secret, if any. Such a secret is garbage-collected: once nothing uses it,
-	// the Until field holds its expiry time in Unix seconds.
+	// Set is the project for which this secret was set, if that is known. A secret whose value came with an apply is
+	// garbage-collected: once nothing uses it, the Until field holds its expiry time in Unix seconds.
 	Set   string `json:"set,omitempty"`
 	Until int64  `json:"until,omitempty"`
 }

@@ -24,6 +24,8 @@ type PutSecret struct {
 	// Expect map holds their last modification indexes, for optimistic locking. NewPutSecret fills in both.
 	Apps   map[string]string `json:"apps,omitempty"`
 	Expect map[string]uint64 `json:"expect,omitempty"`
+	// Set becomes the project of the secret, unless it has one.
+	Set string `json:"set,omitempty"`
 }
 
 // NewPutSecret returns the command that rolls a value out to all apps that declare the secret.
@@ -98,7 +100,7 @@ func (ed *secretEditor) put(c PutSecret) *topology.Rejected {
 		next.Last, next.Values = c.Value.Version, append(slices.Clone(next.Values), c.Value)
 	}
 
-	next.Name, next.Current = c.Name, c.Value.Version
+	next.Name, next.Current, next.Set = c.Name, c.Value.Version, cmp.Or(next.Set, c.Set)
 	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.rejectGeneratedPassword(c.Name)); r != nil {
 		return r
 	}

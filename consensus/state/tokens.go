@@ -12,8 +12,9 @@ import (
 
 // Limits of one token.
 const (
-	MaxTokenUses = 1000
-	MaxTokenApps = 100
+	MaxTokenUses   = 1000
+	MaxTokenApps   = 100
+	MaxTokenGrants = 32
 )
 
 // usedUpRetention is how long a join token is kept after its last use, so that a host can repeat a join whose answer was
@@ -139,7 +140,7 @@ func (t TokenTerms) Check() error {
 	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped() || t.Rights.Confined):
 		return fmt.Errorf("only the token of an operator has rights")
 	case t.Unconfined && !t.Rights.Unconfined():
-		return fmt.Errorf("an unconfined token can write, names its apps or its set, and is not also confined")
+		return fmt.Errorf("an unconfined token can operate or write, names its apps or its projects, and is not also confined")
 	case t.Operator != "" && (t.Host != "" || t.Worker):
 		return fmt.Errorf("the token of an operator admits no host")
 	}

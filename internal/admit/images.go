@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // ImagesOf lists the images of a mesh.
@@ -20,7 +21,7 @@ func ImagesOf(st *state.State, obs state.Observations) api.Images {
 
 	for _, n := range state.ImagesOf(st).Named {
 		out.Images = append(out.Images, api.Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
-		if owner := state.RightsIn(n.Owner, st); owner.Scoped() {
+		if owner := state.RightsIn(n.Owner, st).At(topology.CanWrite); owner.Scoped() {
 			out.For[n.Name] = slices.DeleteFunc(slices.Clone(owner.Apps), func(app string) bool { return !owner.Covers(app) })
 		}
 	}

@@ -34,7 +34,7 @@ func Risks(st *state.State, obs state.Observations, put state.PutIntents) []api.
 	if obs.Settled { // until all hosts have reported, some labels are not known
 		unknown = UnknownLabels(in, obs)
 	}
-	return slices.Concat(risks, meshBackupRisks(in, st),
+	return slices.Concat(risks, foreignSecretRisks(st, put), meshBackupRisks(in, st),
 		api.NewRisks(api.RiskUnknownPlace, "", append(unknown, UnknownPlaces(in, st)...)...),
 		api.NewRisks(api.RiskBackupSetup, "", BackupWarnings(in, st, obs)...),
 		chosenLinkRisks(in, st),

@@ -66,7 +66,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 		return a, a.adminOnlyErr
 	}
 
-	if name, foreign := tx.caller.ForbiddenSecretValue(st, req.Secrets); foreign && tx.caller.Rights().Allows(topology.CanWrite) {
+	if name, foreign := tx.caller.ForbiddenSecretValue(st, req); foreign && tx.caller.Rights().Allows(topology.CanWrite) {
 		return a, tx.caller.OutOfScope("apply the value of secret " + clip.Text(name))
 	}
 
@@ -85,7 +85,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 		return a, err
 	}
 	a.put.Secrets, a.uncompared, err = ctl.planSecretChanges(ctx, tx.caller, st, req, intents)
-	return a, err
+	return a, cmp.Or(err, tx.caller.CheckPlannedSecrets(st, req.Set, a.put.Secrets))
 }
 
 // admitNew is admit for declarations that do not come from the state. It also refuses rules that can never work.

@@ -83,6 +83,9 @@ func (ctl *Control) actOnApp(ctx context.Context, tx *transaction, req AppAction
 		}
 		cmd.RestartApp = &state.RestartApp{App: app, N: n}
 	case "dismiss":
+		if err := ctl.authorize(tx.caller, rights.WriteApp, req.Verb, app); err != nil {
+			return api.ApplyResponse{}, err
+		}
 		stored, _ := tx.latest().App(app)
 		cmd.Dismiss = &state.DismissAppWarnings{App: app, MountHome: stored.MayGainMountHome()}
 	default:
@@ -118,6 +121,11 @@ func (ctl *Control) rollOutSecrets(ctx context.Context, tx *transaction, req api
 	st, err := tx.read(ctx)
 	if err != nil {
 		return api.ApplyResponse{}, err
+	}
+	for _, name := range req.Names {
+		if err := tx.caller.CheckSecretChange(st, "roll out", "", name); err != nil {
+			return api.ApplyResponse{}, err
+		}
 	}
 	in, why := state.WithCurrentSecrets(st, req.Names)
 	if why != nil {

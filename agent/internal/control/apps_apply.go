@@ -46,7 +46,7 @@ func (ctl *Control) admitApply(ctx context.Context, tx *transaction, st *state.S
 func (ctl *Control) redeclare(ctx context.Context, tx *transaction, st *state.State, intents intent.Intents) (api.ApplyResponse, error) {
 	req := api.ApplyRequest{Intents: intents}
 	admitted, err := ctl.admit(ctx, tx, st, req)
-	if err != nil {
+	if err = cmp.Or(err, admitted.adminOnlyErr); err != nil {
 		return api.ApplyResponse{}, err
 	}
 	admitted.redeclares = true
@@ -151,7 +151,9 @@ func (ctl *Control) plan(ctx context.Context, tx *transaction, req api.ApplyRequ
 	if err != nil {
 		return topology.Preview{}, err
 	}
-	admitted, err := ctl.admitApply(ctx, tx, st, req)
+	planning := *tx
+	planning.caller = tx.caller.Planning(req)
+	admitted, err := ctl.admitApply(ctx, &planning, st, req)
 	if err = cmp.Or(err, checkHostsExist(st, slices.Concat(req.Lose, req.Drain))); err != nil {
 		return topology.Preview{}, err
 	}

@@ -202,7 +202,9 @@ func callInBatch[Req, Resp any](ctx context.Context, ctl *Control, tx *transacti
 	if err := ctl.authorize(tx.caller, op.Permission, verb, req); err != nil {
 		return new(Resp), err
 	}
-	resp, err := op.run(ctl, ctx, tx, req)
+	inner := *tx
+	inner.caller = tx.caller.At(op.Permission.TokenAccess())
+	resp, err := op.run(ctl, ctx, &inner, req)
 	return &resp, err
 }
 

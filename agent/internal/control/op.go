@@ -39,7 +39,7 @@ func newOp[Req, Resp any](p rights.Permission, run func(*Control, context.Contex
 		if err := ctl.authorize(caller, p, p.String(), req); err != nil {
 			return resp, err
 		}
-		return run(ctl, ctx, ctl.begin(caller), req)
+		return run(ctl, ctx, ctl.begin(caller.At(p.TokenAccess())), req)
 	}
 	bind := func(decode func(Input) (Req, error)) Bound {
 		return Bound{p, func(ctx context.Context, ctl *Control, caller rights.Caller, in Input) (any, error) {

@@ -107,7 +107,7 @@ func (ctl *Control) getPackage(ctx context.Context, tx *transaction, req Downloa
 		return None{}, artifactError(err)
 	}
 	defer f.Close()
-	if !tx.caller.Rights().Allows(topology.CanWrite) && isSourceWithEnvFile(ctx, f) {
+	if tx.caller.Rights().Highest() != topology.CanWrite && isSourceWithEnvFile(ctx, f) {
 		return None{}, envFileDenied(d)
 	}
 	req.Send(f)
@@ -149,7 +149,7 @@ func (ctl *Control) getPackageFiles(ctx context.Context, tx *transaction, q Pack
 	if len(texts) > maxTexts {
 		return nil, api.Errorf(api.CodeInvalid, "read files of package %s: %d names; at most %d are allowed", d.Short(), len(texts), maxTexts)
 	}
-	if !tx.caller.Rights().Allows(topology.CanWrite) && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
+	if tx.caller.Rights().Highest() != topology.CanWrite && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
 		return nil, envFileDenied(d)
 	}
 	if err := ctl.checkMayReadPackage(ctx, tx.caller, d); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
@@ -20,7 +21,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
-// listSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use.
+// listSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use,
+// and those of its projects.
 func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([]api.Secret, error) {
 	st, err := tx.read(ctx)
 	if err != nil {
@@ -28,6 +30,7 @@ func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([
 	}
 
 	has, uses, out := tx.caller.Rights(), state.SecretUses(st), []api.Secret{}
+	names := rights.NamesOf(tx.caller.Operator, st)
 	for _, x := range state.SecretsOf(st).UserDefined() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{
@@ -51,7 +54,7 @@ func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([
 			line.BackupTargets, line.DNSHook = state.TargetsUsing(st, x.Name), state.DNSHookUsesSecret(st, x.Name)
 			line.Notifies = state.NotifiesUsing(st, x.Name)
 		}
-		if !has.Scoped() || len(line.UsedBy) > 0 {
+		if !has.Scoped() || len(line.UsedBy) > 0 || names.OwnsSecret(x) {
 			out = append(out, line)
 		}
 	}
@@ -64,7 +67,7 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 	if err := checkSecretRequest(name, req.Body); err != nil {
 		return api.SetSecretResponse{}, err
 	}
-	st, err := tx.read(ctx)
+	st, project, err := readForSecret(ctx, tx, name, req.Body)
 	if err != nil {
 		return api.SetSecretResponse{}, err
 	}
@@ -85,6 +88,7 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 	if !req.Body.NoRollout {
 		cmd = state.NewPutSecret(st, name, value)
 	}
+	cmd.Set = project
 	if resp.Kept = value.Version == old.Current && len(cmd.Apps) == 0; resp.Kept {
 		resp.Version = old.Current
 		return resp, nil
@@ -112,6 +116,34 @@ func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[ap
 		resp.Versions[app] = version
 	}
 	return resp, nil
+}
+
+// readForSecret returns the state for a request to set a secret, if the caller may, and the project to record for the secret.
+// That record keeps a project whose name overlaps from taking the value for its own.
+func readForSecret(ctx context.Context, tx *transaction, name string, req api.SetSecretRequest) (_ *state.State, project string, _ error) {
+	st, err := tx.read(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	verb := "set"
+	if req.Rollback {
+		verb = "roll back"
+	}
+	if err := tx.caller.CheckSecretChange(st, verb, req.Project, name); err != nil {
+		return nil, "", err
+	}
+
+	old, _ := state.SecretsOf(st).Get(name)
+	switch {
+	case req.Project != "" && (syntax.CheckName(req.Project) != nil || !rights.HasProjectPrefix(req.Project, name)):
+		return nil, "", api.Errorf(api.CodeInvalid, "%s secret %s: the name does not begin with project %q", verb, name, clip.Text(req.Project))
+	case req.Project != "" && old.Set != "" && old.Set != req.Project:
+		return nil, "", api.Errorf(api.CodeRejected, "%s secret %s for project %s: it belongs to project %s; choose another name, or delete that secret",
+			verb, name, req.Project, old.Set)
+	case req.Rollback, st.FeatureLevel() < state.WriterLevel && !tx.caller.Rights().Scoped():
+		return st, "", nil
+	}
+	return st, cmp.Or(req.Project, rights.NamesOf(tx.caller.Operator, st).ProjectOf(name)), nil
 }
 
 // generatedSecretRisks returns the risk of replacing a generated value that apps use. Nobody has seen that value, so nobody
@@ -178,20 +210,19 @@ func (ctl *Control) nextSecretValue(ctx context.Context, st *state.State, name s
 // hold 160 bits.
 func randomValue() []byte { return []byte(rand.Text() + rand.Text())[:32] }
 
-// rollbackSecret makes an earlier value of a secret current, and starts no rollout. Unlike setSecret, it is open to a token for a
-// project.
+// rollbackSecret makes an earlier value of a secret current, and starts no rollout.
 func (ctl *Control) rollbackSecret(ctx context.Context, tx *transaction, req Named[api.SecretRollbackRequest]) (api.SetSecretResponse, error) {
-	st, err := tx.read(ctx)
-	if err == nil {
-		err = tx.caller.CheckSecretRollback(st, req.Name, req.Body.To)
-	}
-	if err != nil {
-		return api.SetSecretResponse{}, err
-	}
 	return ctl.setSecret(ctx, tx, Named[api.SetSecretRequest]{req.Name, api.SetSecretRequest{Rollback: true, To: req.Body.To, NoRollout: true}})
 }
 
 func (ctl *Control) deleteSecret(ctx context.Context, tx *transaction, name string) (api.ApplyResponse, error) {
+	st, err := tx.read(ctx)
+	if err == nil {
+		err = tx.caller.CheckSecretChange(st, "delete", "", name)
+	}
+	if err != nil {
+		return api.ApplyResponse{}, err
+	}
 	return tx.change(ctx, state.Command{DeleteSecret: &state.DeleteSecret{Name: name}})
 }
 

@@ -18,7 +18,7 @@ import (
 func (ctl *Control) planSecretChanges(
 	ctx context.Context, caller rights.Caller, st *state.State, req api.ApplyRequest, intents intent.Intents,
 ) (map[string]state.SecretValue, []string, error) {
-	if _, foreign := caller.ForbiddenSecretValue(st, req.Secrets); foreign || len(req.Secrets) == 0 {
+	if _, foreign := caller.ForbiddenSecretValue(st, req); foreign || len(req.Secrets) == 0 {
 		return admit.PlannedSecrets(req, st, intents, nil)
 	}
 	_ = ctl.cfg.Vault.Fetch(ctx, state.SecretsOf(st).Keys()) // on an error, a stored value that cannot be decrypted counts as changed

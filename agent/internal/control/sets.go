@@ -116,8 +116,14 @@ func readSet(ctx context.Context, tx *transaction, verb, set string) (*state.Sta
 		return nil, nil, err
 	}
 	apps := slices.DeleteFunc(st.Apps(), func(a state.App) bool { return a.Set != set })
-	if set == "" || !slices.ContainsFunc(apps, func(a state.App) bool { return tx.caller.Rights().Covers(a.Spec.Name) }) {
+	coversAny := func(has topology.Rights) bool {
+		return slices.ContainsFunc(apps, func(a state.App) bool { return has.Covers(a.Spec.Name) })
+	}
+	switch has := tx.caller.Rights(); {
+	case set == "" || !coversAny(has.At(topology.CanRead)):
 		return nil, nil, api.Errorf(api.CodeNotFound, "%s: there is no project %q (ganglion status)", verb, clip.Text(set))
+	case !coversAny(has):
+		return nil, nil, tx.caller.OutOfScope(verb + " " + set)
 	}
 	return st, apps, nil
 }

@@ -57,16 +57,17 @@ func (ctl *Control) getStatus(ctx context.Context, tx *transaction, q StatusQuer
 	return Status{Apps: slices.DeleteFunc(slices.Clone(all), hidden), Cursor: cursor}, err
 }
 
-// isDeletedFromCallersProject reports whether an app has been deleted from the project that the caller's token is for. The
+// isDeletedFromCallersProject reports whether an app has been deleted from a project that the caller's token is for. The
 // declaration is gone, so it goes by the app's name prefix. The caller may still read such an app's status, to see when its
 // copies have stopped.
 func (ctl *Control) isDeletedFromCallersProject(caller rights.Caller, app string) bool {
-	set, node := caller.Rights().Set, ctl.raft.Node()
-	if set == "" || node == nil || !rights.HasProjectPrefix(set, app) {
+	node := ctl.raft.Node()
+	if node == nil {
 		return false
 	}
-	_, exists := node.State().App(app)
-	return !exists
+	st := node.State()
+	_, exists := st.App(app)
+	return !exists && rights.NamesOf(caller.Operator, st).ProjectOf(app) != ""
 }
 
 // statusCursor returns a value that changes whenever this leader's state or the hosts' reports change.

@@ -86,7 +86,7 @@ func tokenTermsOf(req api.TokenRequest, id string, now time.Time) (state.TokenTe
 	case req.Role == trust.RoleOperator:
 		ttl, terms.Operator, terms.Uses = peerapi.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
 	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined || req.Unconfined:
-		return terms, errors.New("name, can, apps, set, confined and unconfined are for the role operator")
+		return terms, errors.New("name, grants, can, apps, set, confined and unconfined are for the role operator")
 	}
 
 	if req.TTL != "" && req.TTL != api.TTLNever {
@@ -131,7 +131,7 @@ func tokenInfo(t state.PutToken, now time.Time) api.TokenInfo {
 	}
 	info.Expires, info.Uses, info.Used, info.Host = timeFromUnixMilli(terms.Expires), terms.Uses, len(terms.Keys), terms.Host
 	info.Name, info.Can, info.Apps, info.By = terms.Operator, terms.Rights.Can, terms.Rights.Apps, terms.By
-	info.Set, info.Confined = terms.Rights.Set, terms.Rights.Confined
+	info.Set, info.Confined, info.Grants = terms.Rights.Set, terms.Rights.Confined, terms.Rights.Grants
 	if at := timeFromUnixMilli(terms.Created); at != nil {
 		info.Created = *at
 	}

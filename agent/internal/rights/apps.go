@@ -39,7 +39,7 @@ func (c Caller) CheckDeclarations(state *state.State, req api.ApplyRequest, inte
 	switch {
 	case !op.Scoped():
 		return nil
-	case req.Prune && !mayPrune(op, state, req.Set, unchangedNonAppDeclarations(op, state, req.Set, intents)):
+	case req.Prune && !mayPrune(op, state, req.Set, unchangedDeclarations(op, state, req, intents)):
 		return deniedError(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
 		return deniedError(op, "plan the loss or drain of hosts")
@@ -51,14 +51,15 @@ func (c Caller) CheckDeclarations(state *state.State, req api.ApplyRequest, inte
 // authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps.
 // The intents must have been validated.
 func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyRequest, intents intent.Intents) error {
-	op = withRightsForNewApps(op, st, intents.Apps)
 	if !op.Scoped() {
 		return nil
 	}
+	names := NamesOf(op, st)
+	op = names.withNewApps(req.Set, intents.Apps)
 
 	// A token that is limited to some apps may change only apps. Other declarations, such as backup targets, are accepted
 	// only if they are identical to the stored ones.
-	same := unchangedNonAppDeclarations(op, st, req.Set, intents)
+	same := unchangedDeclarations(op, st, req, intents)
 	for kind, name := range intents.Names() {
 		if slices.Contains(same, state.KeyOf(kind, name)) {
 			continue
@@ -77,10 +78,13 @@ func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyReques
 	for _, app := range intents.Apps {
 		stored, exists := st.App(app.Name)
 		switch {
+		case slices.Contains(same, app.Name):
+			continue
 		case op.Covers(app.Name):
-		case op.Set != "" && !exists:
-			return api.Errorf(api.CodeDenied, "declare app %s: the name of a new app of operator %s must be %s or begin with %[3]s-; rename the app",
-				clip.Text(app.Name), op.Name, op.Set)
+		case op.Holds(app.Name):
+			return deniedError(op, "change app "+app.Name)
+		case !exists && op.CoversProject(cmp.Or(op.Set, req.Set)):
+			return names.newAppError(cmp.Or(op.Set, req.Set), app.Name)
 		default:
 			return deniedError(op, "declare app "+clip.Text(app.Name))
 		}
@@ -88,7 +92,7 @@ func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyReques
 		if err := authorizeUnprivilegedApp(op, st, req.Set, app, intents.Apps); err != nil {
 			return err
 		}
-		if name, ok := findNewlyUsedSecret(stored, app, func(name string) bool { return ownsSecret(op, st, name, req.Secrets) }); ok {
+		if name, ok := findNewlyUsedSecret(stored, app, func(name string) bool { return names.mayUseSecret(req.Set, name, req.Secrets) }); ok {
 			return deniedError(op, "give app "+app.Name+" the secret "+name)
 		}
 		if path, ok := findNewlyMountedPath(stored, app); ok {
@@ -126,17 +130,20 @@ func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyReques
 
 // CheckRollback keeps a rollback of an app to the version target from bypassing the limits of the caller's token.
 func (c Caller) CheckRollback(st *state.State, stored state.App, target intent.App) error {
-	return cmp.Or(c.checkRollbackSecretsAndMounts(st, stored, target), c.checkRollbackTarget(st, stored, target))
+	return cmp.Or(c.CheckCovers("roll back", stored.Spec.Name), c.checkRollbackSecretsAndMounts(st, stored, target), c.checkRollbackTarget(st, stored, target))
 }
 
 // checkRollbackSecretsAndMounts refuses a rollback that would give the app a new secret or mount, if the caller's token is limited to
 // some apps.
 func (c Caller) checkRollbackSecretsAndMounts(state *state.State, stored state.App, next intent.App) error {
-	op := c.Operator
-	if name, ok := findNewlyUsedSecret(stored, next, func(name string) bool { return ownsSecret(op, state, name, nil) }); ok && op.Scoped() {
+	if !c.Rights().Scoped() {
+		return nil
+	}
+	names := NamesOf(c.Operator, state)
+	if name, ok := findNewlyUsedSecret(stored, next, func(name string) bool { return names.mayUseSecret("", name, nil) }); ok {
 		return c.OutOfScope("give app " + next.Name + " the secret " + name)
 	}
-	if path, ok := findNewlyMountedPath(stored, next); ok && c.Rights().Scoped() {
+	if path, ok := findNewlyMountedPath(stored, next); ok {
 		return c.OutOfScope("let app " + next.Name + " mount " + clip.Text(path) + " of the hosts")
 	}
 	return nil

@@ -29,6 +29,15 @@ type Caller struct {
 
 	Operator  api.Operator // the holder of the token, if the original caller logged in with one
 	RequestID string       // the idempotency key of the request, or ""
+
+	level topology.Can // the argument of At
+}
+
+// At returns the caller of an operation that needs an access level. Its rights and checks count only the grants that have
+// this level, so an operation that writes cannot take an app that the token only reads for its own.
+func (c Caller) At(level topology.Can) Caller {
+	c.level, c.Operator.Rights = level, c.Operator.At(level)
+	return c
 }
 
 // Origin returns the original caller: OriginLocal, or ROLE/NAME.
@@ -67,7 +76,7 @@ func (c Caller) Name() string {
 	return clip.Valid(clip.Text(c.Origin()))
 }
 
-// Rights returns which apps the caller may read or change. Only tokens carry such limits. For any other caller it returns
+// Rights returns the apps that the caller covers at the level of its operation. Only tokens carry such limits. For any other caller it returns
 // full rights, because Guard.Check has already decided that the caller may use the operation.
 func (c Caller) Rights() topology.Rights {
 	if _, ok := c.Token(); ok {

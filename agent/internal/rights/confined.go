@@ -42,6 +42,22 @@ func authorizeUnprivilegedApp(op api.Operator, st *state.State, project string, 
 	return nil
 }
 
+// unchangedPrivilegedApps returns the privileged apps of a confined token that a request declares or keeps as they are. The
+// version of an app stands for its packages, its files and the values of its secrets.
+func unchangedPrivilegedApps(op api.Operator, st *state.State, req api.ApplyRequest, apps []intent.App) []string {
+	return slices.DeleteFunc(slices.Clone(op.Privileged), func(name string) bool {
+		stored, _ := st.App(name)
+		if !op.Holds(name) || cmp.Or(req.Set, stored.Set) != stored.Set || slices.Contains(req.AwaitData, name) {
+			return true
+		}
+		i := slices.IndexFunc(apps, func(a intent.App) bool { return a.Name == name })
+		if i < 0 {
+			return !slices.Contains(req.Keep, name)
+		}
+		return st.VersionOf(apps[i]) != stored.Version || len(state.Changes(st, state.PutIntents{Intents: intent.Intents{Apps: apps[i : i+1]}})) > 0
+	})
+}
+
 // authorizeUnprivilegedSpec rejects an app spec that needs privileges on a host, if the operator's token may deploy only
 // unprivileged apps. It also checks the app's dependencies. Both apply and rollback use it.
 func authorizeUnprivilegedSpec(op api.Operator, st *state.State, app intent.App, requestApps []intent.App) error {
@@ -68,7 +84,7 @@ func authorizeAppDependencies(op api.Operator, st *state.State, app intent.App) 
 	stored, _ := st.App(app.Name)
 	had := slices.Concat(stored.Spec.After, referredApps(stored.Spec), referredApps(stored.Versions[stored.Stable]))
 	for _, other := range slices.Concat(app.After, referredApps(app)) {
-		if !op.Covers(other) && !slices.Contains(had, other) {
+		if !op.Holds(other) && !slices.Contains(had, other) {
 			return deniedError(op, "let app "+app.Name+" refer to or start after app "+clip.Text(other)+" (confined_reach=own)")
 		}
 	}
@@ -106,7 +122,7 @@ func hostPrivilegeDeniedError(op api.Operator, app intent.App, right state.Privi
 }
 
 // explainExcludedApp returns an addition to an access error, such as ", but not app web, whose ...". It explains that a
-// token restricted to unprivileged apps has lost access to a privileged one. It returns "" if there is no such app.
+// token restricted to unprivileged apps cannot change a privileged one. It returns "" if there is no such app.
 func explainExcludedApp(op api.Operator) string {
 	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
 		return ", but not app " + app + ", whose " + op.Withheld[app]

@@ -129,7 +129,7 @@ func TestConfinedTokenPermissions(t *testing.T) {
 		wantRefusal(t, name, c.by.CheckDeclarations(w.State, c.req, intent.Intents{Apps: c.apps}), c.refusal)
 	}
 	for name, own := range map[string]bool{"shop-key": true, "shop-new": true, "shop-lent": false, "blog-key": false} {
-		if _, foreign := shop.ForbiddenSecretValue(w.State, value(name)); foreign == own {
+		if _, foreign := shop.ForbiddenSecretValue(w.State, api.ApplyRequest{Secrets: value(name)}); foreign == own {
 			t.Errorf("the value of %s is foreign: %v", name, foreign)
 		}
 	}

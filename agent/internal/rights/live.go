@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -21,7 +22,7 @@ func (c Caller) MayAccessLiveProgram(st *state.State, appSet string) bool {
 	}
 	p, ok := st.Program(appSet)
 	beyond := func(key string) bool { return !rights.Covers(key) }
-	setAllowed := rights.Set == "" || rights.Set == appSet
+	setAllowed := !rights.HasProjects() || rights.CoversProject(appSet)
 	return setAllowed && (!ok || c.TokenRights(st).Includes(p.Rights)) && !slices.ContainsFunc(state.KeysOf(st.DeclarationsInSet(appSet)), beyond)
 }
 
@@ -44,7 +45,7 @@ func CallerOfProgram(st *state.State, p state.Program, now time.Time) (Caller, e
 	if err != nil {
 		err = api.Errorf(api.CodeDenied, "it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 	}
-	return Caller{Peer: trust.Peer{Role: trust.RoleToken, Host: p.Token}, Operator: op}, err
+	return Caller{Peer: trust.Peer{Role: trust.RoleToken, Host: p.Token}, Operator: op}.At(topology.CanWrite), err
 }
 
 // CheckRemovals refuses to remove declarations, given by their keys, that the caller may not delete.

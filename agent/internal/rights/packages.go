@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // PackageUsers sorts the mesh's packages into those of a limited token's apps and those of other apps. A digest is no
@@ -31,12 +32,18 @@ func PackageUsersFor(st *state.State, op api.Operator) PackageUsers {
 		}
 	}
 
-	granted := op.Rights
+	granted, reads, writes := op.Rights, op.At(topology.CanRead), op.At(topology.CanWrite)
 	if t, ok := st.Token(op.ID); ok {
 		granted = t.Terms.Rights
 	}
+	isWriter := op.Highest() == topology.CanWrite
 	for _, app := range st.Apps() {
-		add(op.Covers(app.Spec.Name), app.Packages())
+		mayRead, mayWrite := reads.Covers(app.Spec.Name), writes.Holds(app.Spec.Name)
+		for _, p := range app.Packages() {
+			// The source of files or of a volume may hold an env file, which hosts give to every token that can write something.
+			isSource := p.Kind == "" && p.Program == ""
+			add(mayRead && (!isSource || !isWriter || mayWrite), []state.Package{p})
+		}
 	}
 	for _, image := range state.ImagesOf(st).Named { // an administrator's names are for everybody
 		add(!image.Owner.Scoped() || granted.Includes(image.Owner), image.Packages())

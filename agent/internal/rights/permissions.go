@@ -11,16 +11,18 @@ import (
 type Permission uint8
 
 // By default, each permission admits the fully trusted callers: the local socket, other agents, and certificates of the
-// operator role. The read and write permissions also admit users who logged in with a token, as noted on each line. An
+// operator role. The read, operate and write permissions also admit users who logged in with a token, as noted on each line. An
 // operation may refuse further callers.
 const (
-	ReadAny   Permission = iota + 1 // any token; the operation must hide the apps that the token does not cover
-	ReadApp                         // tokens that cover the app that the request names
-	ReadMesh                        // tokens that cover the whole mesh
-	WriteAny                        // any token with write access; the operation must check which apps it covers
-	WriteApp                        // tokens with write access to the app that the request names
-	WriteMesh                       // tokens with write access to the whole mesh
-	ExecApp                         // like WriteApp, but an agent may only forward a user's request, not make one
+	ReadAny    Permission = iota + 1 // any token; the operation must hide the apps that the token does not cover
+	ReadApp                          // tokens that cover the app that the request names
+	ReadMesh                         // tokens that cover the whole mesh
+	OperateAny                       // any token that may operate; the operation must check which apps it covers
+	OperateApp                       // tokens that may operate the app that the request names
+	WriteAny                         // any token with write access; the operation must check which apps it covers
+	WriteApp                         // tokens with write access to the app that the request names
+	WriteMesh                        // tokens with write access to the whole mesh
+	ExecApp                          // like WriteApp, but an agent may only forward a user's request, not make one
 
 	// The permissions below are never available to users who logged in with a token.
 
@@ -53,6 +55,7 @@ func (p Permission) withoutWorkers() Permission { return p & (1<<workerShift - 1
 func (p Permission) String() string {
 	return [1 << workerShift]string{
 		ReadAny: "read", ReadApp: "read app", ReadMesh: "read mesh", WriteAny: "write", WriteApp: "write app", WriteMesh: "write mesh",
+		OperateAny: "operate", OperateApp: "operate app",
 		ExecApp: "exec", AsMember: "member", AsAdmin: "admin", ReadKeys: "keys", AtSocket: "socket", AsAgent: "agent", AsHost: "on hosts",
 	}[p.withoutWorkers()]
 }
@@ -61,7 +64,7 @@ func (p Permission) String() string {
 // the allowed callers, for an error message.
 func (p Permission) admits(c Caller) (allowedCallers string, ok bool) {
 	switch p.withoutWorkers() {
-	case ReadAny, ReadApp, ReadMesh, WriteAny, WriteApp, WriteMesh, AsMember:
+	case ReadAny, ReadApp, ReadMesh, OperateAny, OperateApp, WriteAny, WriteApp, WriteMesh, AsMember:
 		return "members of the mesh", c.Local || c.Peer.Role != ""
 	case ExecApp, AsAdmin:
 		return "local root and operators", c.IsAdmin()
@@ -77,12 +80,14 @@ func (p Permission) admits(c Caller) (allowedCallers string, ok bool) {
 	return "callers with a known right", false
 }
 
-// TokenAccess returns the access level, read or write, that a token must have for this permission. It returns "" for a
+// TokenAccess returns the access level that a token must have for this permission. It returns "" for a
 // permission that tokens can never have.
 func (p Permission) TokenAccess() topology.Can {
 	switch p.withoutWorkers() {
 	case ReadAny, ReadApp, ReadMesh:
 		return topology.CanRead
+	case OperateAny, OperateApp:
+		return topology.CanOperate
 	case WriteAny, WriteApp, WriteMesh, ExecApp:
 		return topology.CanWrite
 	}
@@ -92,14 +97,14 @@ func (p Permission) TokenAccess() topology.Can {
 // grantedBy reports whether a token with the given rights has this permission, for a request that names app.
 func (p Permission) grantedBy(rights topology.Rights, app string) bool {
 	switch p = p.withoutWorkers(); {
-	case !rights.Allows(p.TokenAccess()):
+	case !rights.Highest().Includes(p.TokenAccess()):
 		return false
-	case p == ReadAny, p == WriteAny:
+	case p == ReadAny, p == OperateAny, p == WriteAny:
 		return true
 	case p == ReadMesh, p == WriteMesh:
 		return !rights.Scoped()
 	}
-	return rights.Covers(app)
+	return rights.At(p.TokenAccess()).Covers(app)
 }
 
 // deniedf returns the error for an operator who lacks the permission, with advice after the formatted message.

@@ -1,6 +1,7 @@
 package rights
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -11,33 +12,73 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// ownsSecret reports whether a user with a token for one project may use a secret and change its value. The secret must have
-// been created by that project, possibly in this very request, and nothing outside the project may use it.
-func ownsSecret(op api.Operator, st *state.State, name string, values map[string][]byte) bool {
-	if op.Set == "" || !op.Allows(topology.CanWrite) {
+// OwnsSecret reports whether an existing secret belongs to a project of the operator, and nothing else uses it.
+func (n Names) OwnsSecret(secret state.Secret) bool {
+	if !n.op.HasProjects() || state.IsInternalSecret(secret.Name) {
 		return false
 	}
-	x, exists := state.SecretsOf(st).Get(name)
-	if !exists {
-		return values[name] != nil && HasProjectPrefix(op.Set, name)
-	}
-	foreign := func(use state.SecretUse) bool { return !op.Covers(use.App) }
-	return x.Owner() == op.Set && !slices.ContainsFunc(state.SecretUses(st)[name], foreign) && !state.MeshUses(st, name)
+	project := cmp.Or(secret.Set, n.knownProjectOf(secret.Name), n.ProjectOf(secret.Name))
+	foreign := func(use state.SecretUse) bool { return !n.op.Holds(use.App) }
+	return n.op.CoversProject(project) && !slices.ContainsFunc(n.uses()[secret.Name], foreign) && !state.MeshUses(n.state, secret.Name)
 }
 
-// ForbiddenSecretValue checks the secrets that a request wants to write. It returns the name of the first one that the
-// caller may not write, if there is one.
-func (c Caller) ForbiddenSecretValue(state *state.State, values map[string][]byte) (name string, ok bool) {
+// mayUseSecret reports whether the operator may give a secret to an app, and so read it. A secret that does not exist must be
+// among the values that the request brings for the project.
+func (n Names) mayUseSecret(project, name string, values map[string][]byte) bool {
+	if !n.op.Allows(topology.CanOperate) {
+		return false
+	}
+	if secret, exists := state.SecretsOf(n.state).Get(name); exists {
+		return n.OwnsSecret(secret)
+	}
+	return values[name] != nil && n.mayCreate(project, name)
+}
+
+// ForbiddenSecretValue checks the secrets whose values an apply brings. It returns the name of the first one that is not the
+// caller's, if there is one.
+func (c Caller) ForbiddenSecretValue(state *state.State, req api.ApplyRequest) (name string, ok bool) {
 	if WriteMesh.grantedBy(c.Rights(), "") {
 		return "", false
 	}
-	op := c.operatorIn(state)
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if !ownsSecret(op, state, name, values) {
+	names := NamesOf(c.operatorIn(state), state)
+	for _, name := range slices.Sorted(maps.Keys(req.Secrets)) {
+		if !names.op.Allows(topology.CanWrite) || !names.mayUseSecret(req.Set, name, req.Secrets) {
 			return name, true
 		}
 	}
 	return "", false
+}
+
+// CheckSecretChange refuses to set, delete, roll out or roll back a secret, unless it belongs to a project of the caller.
+// project is the one that the request names, if any.
+func (c Caller) CheckSecretChange(st *state.State, verb, project, name string) error {
+	if !c.Rights().Scoped() {
+		return nil
+	}
+	names, request := NamesOf(c.operatorIn(st), st), verb+" secret "+clip.Text(name)
+	secret, exists := state.SecretsOf(st).Get(name)
+	if exists && !names.OwnsSecret(secret) || !exists && !names.mayTake(cmp.Or(project, names.ProjectOf(name)), name) {
+		return c.OutOfScope(request)
+	}
+	for _, use := range names.uses()[name] {
+		if !names.op.Covers(use.App) {
+			return api.Errorf(api.CodeDenied, "%s: app %s uses it, whose %s, and the token of operator %s is confined; change the secret with more rights",
+				request, use.App, names.op.Withheld[use.App], names.op.Name)
+		}
+	}
+	return nil
+}
+
+// CheckPlannedSecrets is CheckSecretChange for the values of an apply that differ from the current ones.
+func (c Caller) CheckPlannedSecrets(st *state.State, project string, planned map[string]state.SecretValue) error {
+	for _, name := range slices.Sorted(maps.Keys(planned)) {
+		if secret, exists := state.SecretsOf(st).Get(name); exists && planned[name].Version != secret.Current {
+			if err := c.CheckSecretChange(st, "change", project, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // findNewlyUsedSecret returns a secret that the next version of an app would newly get and that the operator does not own. A
@@ -56,15 +97,4 @@ func findNewlyUsedSecret(stored state.App, next intent.App, owns func(string) bo
 		}
 	}
 	return "", false
-}
-
-// CheckSecretRollback refuses to make an earlier value of a secret current, unless the caller may set that value. A token for
-// a project may if the value came with an apply of the project, as it may apply that value again.
-func (c Caller) CheckSecretRollback(st *state.State, name string, version int) error {
-	secret, _ := state.SecretsOf(st).Get(name)
-	value, _ := secret.Value(version)
-	if _, foreign := c.ForbiddenSecretValue(st, map[string][]byte{name: nil}); foreign || c.Rights().Scoped() && !value.Declared {
-		return c.OutOfScope("roll back secret " + clip.Text(name))
-	}
-	return nil
 }

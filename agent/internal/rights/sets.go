@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -13,48 +12,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// HasProjectPrefix reports whether a name follows a project's naming scheme. For the project "shop", both "shop" and "shop-db"
-// do.
-func HasProjectPrefix(project, name string) bool {
-	return name == project || strings.HasPrefix(name, project+"-")
-}
-
-// withRightsForNewApps extends a project's token to the apps that the request is about to create. Their names must start
-// with the project's name. Logs and events are stored by app name, so a freely chosen name could expose those of someone
-// else's deleted app.
-func withRightsForNewApps(op api.Operator, state *state.State, apps []intent.App) api.Operator {
-	op.Apps = slices.Clone(op.Apps)
-	for _, app := range apps {
-		if _, exists := state.App(app.Name); op.Set != "" && !exists && HasProjectPrefix(op.Set, app.Name) {
-			op.Apps = append(op.Apps, app.Name)
-		}
-	}
-	return op
-}
-
 // ownsProject reports whether a project, a group of apps that are applied together, belongs entirely to the operator. The
 // operator needs rights to every app in it. The token must also name the project, or an app with the project's name as its
 // prefix.
 func ownsProject(op api.Operator, state *state.State, project string) bool {
-	named := op.Set == project || op.Set == "" && slices.ContainsFunc(op.Apps, func(app string) bool { return HasProjectPrefix(project, app) })
-	return project != "" && named && !slices.ContainsFunc(state.DeclarationsInSet(project).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
+	named := op.CoversProject(project) || !op.HasProjects() && slices.ContainsFunc(op.Apps, func(app string) bool { return HasProjectPrefix(project, app) })
+	return project != "" && named && !slices.ContainsFunc(state.DeclarationsInSet(project).Apps, func(a intent.App) bool { return !op.Holds(a.Name) })
 }
 
-// authorizeProjectMembership restricts which project an operator may put apps into. A token for one project cannot put them
-// into another. A token restricted to unprivileged apps cannot add them to someone else's project, because the apps of a
+// authorizeProjectMembership restricts which project an operator may put apps into. A token for projects cannot put them
+// into others. A token restricted to unprivileged apps cannot add them to someone else's project, because the apps of a
 // project share a network.
 func authorizeProjectMembership(op api.Operator, state *state.State, project string, apps []intent.App) error {
 	for _, app := range apps {
 		oldProject, exists := state.SetOf(app.Name)
 		switch {
 		case exists && (project == "" || project == oldProject):
-		case op.Set != "" && project != op.Set:
-			return api.Errorf(api.CodeDenied, "declare app %s: operator %s may only %s; say --set %s", app.Name, op.Name, op.Rights, op.Set)
-		case op.Set == "" && op.Confined && project != "" && !ownsProject(op, state, project):
+		case op.HasProjects() && !op.CoversProject(project):
+			return api.Errorf(api.CodeDenied, "declare app %s: operator %s may only %s; say %s", app.Name, op.Name, op.Rights, projectFlag(op))
+		case !op.HasProjects() && op.Confined && project != "" && !ownsProject(op, state, project):
 			return deniedError(op, "add app "+app.Name+" to the set "+clip.Text(project))
 		}
 	}
 	return nil
+}
+
+// projectFlag returns the flag of an apply that names the project of a token.
+func projectFlag(op api.Operator) string {
+	if op.Set != "" {
+		return "--set " + op.Set
+	}
+	return "-p with a project that it may write"
 }
 
 // mayPrune reports whether an operator with limited rights may prune a project, which deletes its declarations that the
@@ -62,7 +50,12 @@ func authorizeProjectMembership(op api.Operator, state *state.State, project str
 // project as a whole: with a token for named apps, someone else's app could join the project before the commit.
 func mayPrune(op api.Operator, st *state.State, project string, keptKeys []string) bool {
 	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(keptKeys, key) }
-	return op.Set != "" && project == op.Set && !slices.ContainsFunc(state.KeysOf(st.DeclarationsInSet(project)), foreign)
+	return op.CoversProject(project) && !slices.ContainsFunc(state.KeysOf(st.DeclarationsInSet(project)), foreign)
+}
+
+// unchangedDeclarations lists the keys of the declarations that a token may repeat, although it may not change them.
+func unchangedDeclarations(op api.Operator, st *state.State, req api.ApplyRequest, intents intent.Intents) []string {
+	return append(unchangedNonAppDeclarations(op, st, req.Set, intents), unchangedPrivilegedApps(op, st, req, intents.Apps)...)
 }
 
 // unchangedNonAppDeclarations lists the backup targets, webhooks and host settings that a request contains but does not
@@ -70,7 +63,7 @@ func mayPrune(op api.Operator, st *state.State, project string, keptKeys []strin
 // applied first. Backup targets and webhooks count only within the operator's own project.
 func unchangedNonAppDeclarations(op api.Operator, st *state.State, project string, intents intent.Intents) (keys []string) {
 	keys = state.RepeatedHostBlocks(st, intents)
-	if len(intents.BackupTargets)+len(intents.Notifies) == 0 || project != op.Set && !ownsProject(op, st, project) {
+	if len(intents.BackupTargets)+len(intents.Notifies) == 0 || !op.CoversProject(project) && !ownsProject(op, st, project) {
 		return keys
 	}
 	add := func(one intent.Intents) {

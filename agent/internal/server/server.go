@@ -161,7 +161,7 @@ func (s *Server) HandleFunc(pattern string, rt route) {
 		case err != nil:
 			wire.WriteError(w, err)
 		case hasToken:
-			s.operators.serve(w, withCaller(r, caller), rt)
+			s.operators.serve(w, withCaller(r, caller.At(rt.permission.TokenAccess())), rt)
 		default:
 			rt.serve(w, r)
 		}

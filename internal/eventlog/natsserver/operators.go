@@ -62,7 +62,7 @@ func (mgr *Manager) tokenScope(id string, now time.Time) (scope eventlog.Scope, 
 	if !ok || !t.IsOperatorToken() || t.Expired(now) {
 		return scope, false
 	}
-	return ScopeOf(state.RightsOf(st, t)), true
+	return ScopeOf(state.RightsOf(st, t).At(topology.CanRead)), true
 }
 
 // admitOperator decides by its certificate whether a user may connect to NATS, and returns the events that the user may

@@ -40,27 +40,37 @@ run their copies: they never vote, and change and read nothing else.
 With --role operator the token is for a person or a script, who runs ganglion login
 with it once. The rights last until the token is revoked, or for 90 days.
 
-With --app or --set the token is confined: the operator deploys those apps, and
-cannot give them rights on a host. Give such a token to a pipeline. With
---unconfined the operator can run programs as root on any host.`
+Each --grant gives a level on a project: read, operate (stop, start, restart, scale
+and roll back) or write. A project that ends in * stands for all that begin so.
+--can without --app or --set gives a level on the whole mesh.
+
+With --grant, --app or --set the token is confined: it can neither give an app
+rights on a host, nor change an app that has them. Give such a token to a pipeline.
+With --unconfined the operator can run programs as root on any host.`
 
 func tokenCreateCommand(c *cli) *cobra.Command {
 	var req api.TokenRequest
+	var grants []string
 	cmd := &cobra.Command{Use: "create", Short: "Print a new token", Long: tokenCreateLong, Args: checkArgs(cobra.NoArgs)}
 
 	cmd.Flags().StringVar(&req.Role, "role", trust.RoleAgent, "role that the token grants: agent, worker or operator")
 	cmd.Flags().StringVar(&req.TTL, "ttl", "", "how long the token is valid, or never (default 1d, for an operator 90d)")
 	cmd.Flags().IntVar(&req.Uses, "uses", 0, "how many joins or logins it allows (default any number of joins, one login)")
 	cmd.Flags().StringVar(&req.Host, "host", "", "the only name under which a host may join")
+	cmd.Flags().StringArrayVar(&grants, "grant", nil, "a level on a project, as in write:staging, operate:prod or read:pr-*; may be repeated")
 	cmd.Flags().StringVar((*string)(&req.Can), "can", "", "the operator's rights: read or write")
 	cmd.Flags().StringArrayVar(&req.Apps, "app", nil, "limit the operator to this app; may be repeated")
 	cmd.Flags().StringVar(&req.Set, "set", "", "limit the operator to the apps of this set, such as a Compose project")
-	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host (default with --app or --set)")
-	cmd.Flags().BoolVar(&req.Unconfined, "unconfined", false, "let a token with --app or --set give its apps rights on a host, root included")
+	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host (default with --grant, --app or --set)")
+	cmd.Flags().BoolVar(&req.Unconfined, "unconfined", false, "let a token with --grant, --app or --set give its apps rights on a host, root included")
 	cmd.Flags().StringVar(&req.Name, "name", "", "the operator's name in history and events (default the token's id)")
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		for _, typed := range grants { // the leader validates both parts
+			level, project, _ := strings.Cut(typed, ":")
+			req.Grants = append(req.Grants, topology.Grant{Can: topology.Can(level), Project: project})
+		}
 		if cmd.Flags().Changed("confined") && !req.Confined { // --confined=false
 			req.Unconfined = req.Unconfined || req.Rights().Confined
 		}
@@ -94,14 +104,20 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 	switch operator := req.Role == trust.RoleOperator; {
 	case cmd.Flags().Changed("uses") && req.Uses < 1:
 		return usagef("create token: --uses %d: want 1 to %d", req.Uses, state.MaxTokenUses)
-	case operator && req.Can == "":
-		return usagef("create token: an operator needs rights; say --can read or --can write")
+	case operator && req.Can == "" && len(req.Grants) == 0:
+		return usagef("create token: an operator needs rights; say --can read or --can write, or --grant write:PROJECT")
+	case len(req.Grants) > 0 && !operator:
+		return usagef("create token: --grant is for operators; add --role operator")
+	case len(req.Grants) > 0 && (req.Can != "" || len(req.Apps) > 0 || req.Set != ""):
+		return usagef("create token: --grant excludes --can, --app and --set; write each right as a --grant")
+	case len(req.Grants) > 0 && req.Unconfined && !req.Rights().Unconfined():
+		return usagef("create token: --unconfined needs a grant to operate or write, and excludes --confined")
 	case operator && req.Host != "":
 		return usagef("create token: --host is for join tokens; --name names an operator")
 	case (req.Role == trust.RoleAgent || req.Role == trust.RoleWorker) && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" ||
 		req.Set != "" || req.Confined || req.Unconfined):
 		return usagef("create token: --can, --app, --set, --confined, --unconfined and --name are for operators; add --role operator")
-	case req.Confined && (req.Can != topology.CanWrite || len(req.Apps) == 0 && req.Set == ""):
+	case req.Confined && len(req.Grants) == 0 && (req.Can != topology.CanWrite || len(req.Apps) == 0 && req.Set == ""):
 		return usagef("create token: --confined needs --can write, and --app or --set")
 	case req.Unconfined && !req.Rights().Unconfined():
 		return usagef("create token: --unconfined needs --can write, and --app or --set, and excludes --confined")
@@ -125,7 +141,7 @@ func tokenNote(t api.Token) string {
 	rights := "The operator may " + rightsText(*t.Rights) + "."
 	if t.Rights.Confined {
 		rights += " Its apps get no rights on a host; --unconfined allows those."
-	} else if t.Rights.Can == topology.CanWrite {
+	} else if t.Rights.Highest() == topology.CanWrite {
 		rights += " That includes running programs as root on any host."
 	}
 	return rights + "\n" + note + " Its holder runs: ganglion login HOST --token TOKEN"
@@ -177,7 +193,7 @@ func tokenRow(t api.TokenInfo) []string {
 	holder, can, used, expires := "any host", "join", "-", "never"
 	switch {
 	case t.Name != "":
-		holder, can = t.Name, rightsText(topology.Rights{Can: t.Can, Apps: t.Apps, Set: t.Set, Confined: t.Confined})
+		holder, can = t.Name, rightsText(topology.Rights{Can: t.Can, Apps: t.Apps, Set: t.Set, Confined: t.Confined, Grants: t.Grants})
 	case t.Host != "":
 		holder = t.Host
 	}
