@@ -33,7 +33,7 @@ func names(t *testing.T) []string {
 	var dirs []string
 	for _, e := range entries {
 		// they have one form, and run in the integration tests
-		hasOneForm := slices.Contains([]string{"cookbook", "symptoms", "watchdogs", "shop", "redis-sentinel", "postgres"}, e.Name())
+		hasOneForm := slices.Contains([]string{"cookbook", "symptoms", "watchdogs", "shop", "redis-sentinel", "postgres", "ship-logs"}, e.Name())
 		if e.IsDir() && !hasOneForm && !slices.Contains(live, e.Name()) {
 			dirs = append(dirs, e.Name())
 		}

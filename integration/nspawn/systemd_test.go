@@ -54,6 +54,7 @@ func TestBuildProgramsAndImagesForNspawnHosts(t *testing.T) {
 	_, packages := chosenRecipes()
 	Prepare(t, Options{Packages: packages})
 	Prepare(t, Options{Debian: Debian13})
+	Prepare(t, withRsyslog)
 }
 
 // testBinary compiles the tests of a package.
