@@ -23,7 +23,7 @@ var examples = map[string][]string{
 	"delete":   {"shop", "notify/ops"},
 	"status":   {"shop", "--check"},
 	"why":      {"shop/web", "box2"},
-	"logs":     {"shop -f", "web/0 --since 10m", "report --runs"},
+	"logs":     {"shop -f", "web/0 --since 10m", "web --grep timeout --since 14:05 --until 14:10", "report --runs"},
 	"events":   {"shop -f", "--since 1h 'host.*.failed'"},
 	"ui":       {"--host root@box1"},
 	"restart":  {"shop", "web/0"},

@@ -278,6 +278,16 @@ func TestLogsShowTimesAndRestarts(t *testing.T) {
 	}
 }
 
+// The cursor lies behind a whole chunk, so only its last line may have it.
+func TestLogsAsJSONHaveOneRecordForEachLine(t *testing.T) {
+	const head = `{"copy":"web/0","host":"h1","data":`
+	f := newFakeAgent(t)
+	f.answer("/v1/status", webStatus())
+	f.answer("/v1/logs/web", lines{text: []string{head + `"a\n\nb\n","next":"5,0"}`, head + `"c\nd","next":"8,0"}`}})
+	records := []string{`"a\n"}`, `"\n"}`, `"b\n","next":"5,0"}`, `"c\n"}`, `"d","next":"8,0"}`}
+	want(t, "records", f.run("logs", "web/0", "-o", "json").out, head+strings.Join(records, "\n"+head)+"\n")
+}
+
 // On a terminal a reason is cut to its width, and has a line of its own where little is left.
 func TestStatusReasonsAreCutToTheTerminalWidth(t *testing.T) {
 	tab := newTable("COPY", "HOST", "WHY")
