@@ -100,6 +100,8 @@ func (a controlAction) judgeStart(st AppStatus) progressVerdict {
 	held := st.State == topology.AppHeld
 	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
 	switch {
+	case st.Kind == intent.KindSchedule && !slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" && cp.Version == st.Version }):
+		return a.judgeJob(st) // a held job runs its former version
 	case held && (a.verb == Restart && a.copy == "" || unplaced):
 		return rolloutOnHoldVerdict(st)
 	case troubles.IsJob(st):
@@ -190,7 +192,7 @@ func (a controlAction) judgeJob(st AppStatus) progressVerdict {
 	case a.verb == Restart && st.Kind == intent.KindSchedule:
 		return a.judgeRun(st)
 	case st.Kind == intent.KindSchedule:
-		return progressVerdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
+		return progressVerdict{done: isScheduleActive(st) || st.AwaitedJob != "", waitReason: statustext.NotSteady(st)}
 	case st.State == topology.AppDegraded:
 		return failedVerdict(OutcomeFailed, st, "%s has failed: %s", st.App, textfile.OneLine(st.Why))
 	}

@@ -114,7 +114,7 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 		return judgeVersionMismatch(version, st)
 	case st.State == topology.AppSteady && len(st.Copies) == 0 && !troubles.IsJob(st):
 		return judgeAppWithoutCopies(st)
-	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st):
+	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st) && st.AwaitedJob == "":
 		return progressVerdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
 		return jobFailedVerdict(st, textfile.OneLine(st.Why))

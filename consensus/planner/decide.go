@@ -136,6 +136,7 @@ func (p *planner) decide() Decision {
 		}
 		if a.IsJob() {
 			p.jobs.beginOrPlaceRun(a)
+			p.jobs.recordUnblockedVersion(a)
 			p.jobs.deleteIfExpired(a)
 			continue
 		}

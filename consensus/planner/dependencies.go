@@ -12,7 +12,7 @@ import (
 // one-shot job that has not succeeded yet, or an app whose certificate or package is not ready, possibly this one. Dependencies in
 // Spec.After are followed recursively, so that apps deployed together start in order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
-	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
+	if a.afterListChecked || a.Version == a.Stable || a.Version == a.Job.Unblocked || a.Rollout.Back {
 		return
 	}
 	a.afterListChecked = true
@@ -62,10 +62,17 @@ func (a *appPlan) awaitedJobReason() string {
 
 // addAwaitedJobToStatus explains in an app's status that its rollout is waiting for a job or the leader, if it is.
 func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
-	if a.awaitedJob == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
+	switch {
+	case a.awaitedJob == nil || st.State == topology.AppStopped:
+		return
+	case a.Spec.Schedule != "":
+		a.explainHeldSchedule(st)
+	case st.State == topology.AppPending || st.State == topology.AppRolling:
+		st.Why = a.awaitedJobReason()
+	default:
 		return
 	}
-	if st.Why = a.awaitedJobReason(); a.awaitedJob.awaitedFromLeader == "" {
+	if a.awaitedJob.awaitedFromLeader == "" {
 		st.AwaitedJob = a.awaitedJob.Spec.Name
 	}
 	if a.awaitedJob.jobNeedsUserAction() {

@@ -159,6 +159,9 @@ func (p *jobPlanner) beginIfDue(a *appPlan) bool {
 	switch {
 	case a.RestartAt > a.Job.Run.Index:
 		p.beginRun(a, r, topology.RunReplaced, "a restart was asked for")
+	case a.hasOutdatedWaitingRun():
+		r.Due = a.Job.Run.Due
+		p.beginRun(a, r, topology.RunReplaced, "version "+a.runVersion()+" takes its place")
 	case a.Spec.Schedule != "":
 		return p.beginScheduledRun(a, r)
 	case a.Job.Run.Index == 0 || a.Job.Run.Version != a.Version:
@@ -174,7 +177,7 @@ func (p *jobPlanner) beginRun(a *appPlan, r state.RunRecord, before topology.Run
 	if a.Job.Active() {
 		r.Outcome, r.Why = before, state.Clip(why)
 	}
-	r.Begin, r.Ver = true, a.Version
+	r.Begin, r.Ver = true, a.runVersion()
 	p.draft.runs = append(p.draft.runs, r)
 }
 
@@ -289,7 +292,7 @@ func unfinishedRunReason(a *appPlan) string {
 // placeRun places the current run once the previous run has stopped.
 func (p *jobPlanner) placeRun(a *appPlan) {
 	key := topology.CopyKey{App: a.Spec.Name}
-	if a.awaitedJob != nil && a.Job.Run.Version == a.Version {
+	if a.runMustWait() {
 		p.draft.recordUnplaced(key, a.awaitedJobReason())
 		return
 	}

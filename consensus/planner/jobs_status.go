@@ -77,7 +77,7 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, fail
 	if a.Job.Active() && !a.Stopped {
 		st.Began, st.Skipped = timeFromUnix(a.Job.Run.Began), a.skippedRuns()
 	}
-	if a.Job.Last.Version == a.Version && !a.Stopped {
+	if a.Job.Last.Version == a.runVersion() && !a.Stopped {
 		st.FailedRuns = a.Job.Failures
 	}
 
@@ -165,8 +165,8 @@ func (a *appPlan) hasPendingRun() bool {
 // are skipped.
 func (a *appPlan) jobState(st topology.AppStatus, noHostReason string, now time.Time) (topology.AppState, string) {
 	run, active := a.Job.Run, a.Job.Active()
-	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version ||
-		active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version
+	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.runVersion() ||
+		active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.runVersion()
 	switch {
 	case a.Stopped:
 		return topology.AppStopped, ""

@@ -130,7 +130,7 @@ func (p *transferPlanner) advanceFileTransfer(a *appPlan, c *copyPlan, transfer 
 	case !c.isConfirmedStopped() && !sourceLost || c.singletonCouldStillBeRunning():
 	case !transfer.Final:
 		p.draft.transfers = append(p.draft.transfers, state.AdvanceTransfer{Copy: c.Key(), ID: transfer.ID, Final: true})
-	case c.runEnded && a.Job.Active() && a.awaitedJob != nil: // the new placement would begin the next run too early
+	case c.runEnded && a.Job.Active() && a.awaitedJob != nil && a.Job.Run.Version != a.Job.Unblocked: // the new placement would begin the next run too early
 	case arrived:
 		next := n.buildPlacement(target, version)
 		if c.runEnded && !a.Job.Active() {

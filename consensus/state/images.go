@@ -125,7 +125,7 @@ func (ed *settingsEditor) setRunAsRootPolicy(c SetRunAsRootPolicy) *topology.Rej
 
 	var apps []string
 	for _, a := range ed.state.Apps() {
-		versions := []string{a.Version, a.Stable}
+		versions := []string{a.Version, a.Stable, a.Job.Unblocked}
 		for p := range entriesOfAppOrHost(ed.state.copies, a.Spec.Name) {
 			versions = append(versions, p.Version)
 		}

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -16,6 +18,9 @@ type Job struct {
 	Last     Run    `json:"last,omitzero"`  // the last run that ended; it may equal Run
 	// Failures counts the consecutive failed runs of one version, ending with the last finished run.
 	Failures int `json:"failures,omitempty"`
+	// Unblocked is the latest version of a scheduled job that had nothing left to wait for, such as a migration. Runs use it
+	// while a newer version waits. Unlike App.Stable, it need not have run.
+	Unblocked string `json:"unblocked,omitempty"`
 }
 
 // Run is one run of a job: a copy that runs to completion, with retries.
@@ -56,6 +61,8 @@ type RunRecord struct {
 	Begin bool   `json:"begin,omitempty"` // whether a new run begins, with the version in Ver
 	Due   int64  `json:"due,omitempty"`
 	Ver   string `json:"version,omitempty"`
+
+	Unblocked string `json:"unblocked,omitempty"` // if set, the new value of Job.Unblocked; it must be the app's version
 }
 
 // maxRunReason bounds the reasons that are stored, in bytes.
@@ -135,7 +142,9 @@ func (r RunRecord) check(a App) *topology.Rejected {
 		return reject(topology.RejectConflict, "record run of app %s: its last run began at index %d, not %d", r.App, job.Run.Index, r.Of)
 	case r.Schedule != "" && r.Schedule != a.Spec.Schedule:
 		return reject(topology.RejectConflict, "record run of app %s: its schedule is %q, not %q", r.App, a.Spec.Schedule, r.Schedule)
-	case r.Begin && (r.Ver != a.Version || a.Stopped):
+	case r.Unblocked != "" && r.Unblocked != a.Version:
+		return reject(topology.RejectConflict, "record run of app %s: its version is %s, not %s", r.App, a.Version, r.Unblocked)
+	case r.Begin && (r.Ver != a.Version && r.Ver != cmp.Or(job.Unblocked, a.Version) || a.Stopped):
 		return reject(topology.RejectConflict, "record run of app %s: its version is %s, not %s, or it is stopped", r.App, a.Version, r.Ver)
 	case r.Outcome != "" && !job.Active():
 		return reject(topology.RejectConflict, "record run of app %s: no run is under way", r.App)
@@ -153,6 +162,8 @@ func (ed *jobEditor) recordRun(a App, r RunRecord) {
 	if r.Schedule != "" {
 		a.Job.Schedule, a.Job.From = r.Schedule, r.From
 	}
+
+	a.Job.Unblocked = cmp.Or(r.Unblocked, a.Job.Unblocked)
 
 	if r.Outcome != "" {
 		run := &a.Job.Run

@@ -65,6 +65,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "secret set with a token for a project", Fields: []string{"state.PutSecret.Set"}},
 	{Level: WriterLevel, Name: "clients of a port", Fields: []string{"intent.Port.Clients"}, onHosts: true},
 	{Level: WriterLevel, Name: `"private" in clients of a route`, form: formOf(func(r intent.Route) bool { return r.Clients.HasPrivate() })},
+	{Level: WriterLevel, Name: "the former version of a held job", Fields: []string{"state.RunRecord.Unblocked", "state.Job.Unblocked"}},
 	{Level: WriterLevel, Name: "private_ranges", Fields: []string{"state.NetworkSettings.Private"}},
 	{Level: WriterLevel, Name: "for_checks of a reflex", Fields: []string{"intent.Reflex.ForChecks", "intent.Reflex.Every"}},
 	{Level: WriterLevel, Name: "once of a reflex", Fields: []string{"intent.Reflex.Once", "state.Command.PeerHandled", "state.Reflex.HandledPeers"}},

@@ -130,10 +130,13 @@ func packagesNeedingSignature(spec intent.App) []string {
 	return spec.Sources()
 }
 
-// runnableVersions returns the versions of an app that the mesh may start on its own: the current one, the stable one, and
-// any that a copy or an active job run still has.
+// runnableVersions returns the versions of an app that the mesh may start on its own: the current one, the stable one, the
+// unblocked one of a scheduled job, and any that a copy or an active job run still has.
 func runnableVersions(s *State, a App) []string {
 	live := []string{a.Version, a.Stable}
+	if a.Job.Unblocked != "" {
+		live = append(live, a.Job.Unblocked)
+	}
 	if a.Job.Active() {
 		live = append(live, a.Job.Run.Version)
 	}

@@ -216,15 +216,15 @@ func (t *txn) queueSettingChangeEvent(setting, from, to string) {
 	}
 }
 
-// dropUnusedVersions drops the versions of an app that no placement, job run or history entry uses. The current and the
-// stable version always stay.
+// dropUnusedVersions drops the versions of an app that no placement, job run or history entry uses. The current, the stable
+// and the unblocked version always stay.
 func (t *txn) dropUnusedVersions(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
 	if !ok {
 		return
 	}
 
-	used := map[string]bool{e.Version: true, e.Stable: true}
+	used := map[string]bool{e.Version: true, e.Stable: true, e.Job.Unblocked: true}
 	if e.Job.Active() {
 		used[e.Job.Run.Version] = true
 	}

@@ -162,8 +162,10 @@ func (f troubleFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 	}
 
 	switch {
-	case st.State == topology.AppHeld && st.AwaitedJob != "":
-		t.kind, t.names = VersionWaits, []string{st.AwaitedJob}
+	case st.State == topology.AppHeld && st.AwaitedJob != "" && st.FailedRuns == 0 && st.Skipped == 0:
+		if t.kind, t.names = VersionWaits, []string{st.AwaitedJob}; st.Kind == intent.KindSchedule {
+			t.detail = "no run uses that version yet"
+		}
 		if slices.ContainsFunc(f.input.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
 			t.remedy = newRemedy("Start the job:", "start", st.AwaitedJob)
 		}
