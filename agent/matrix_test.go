@@ -22,6 +22,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -43,6 +44,8 @@ type column struct {
 	token string          // id of an operator's token
 	about string          // the host that its requests are about, if not h2
 	voter *host           // the caller, if it is a Raft server
+	// project is the project that the app must be in. Other callers would delete the app, so this one is measured after them.
+	project string
 }
 
 // tls returns the caller's side of a connection. It verifies no server, so that every refusal
@@ -87,6 +90,7 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 	}
 	pipeline := operatorToken("ci", topology.CanWrite, "none")
 	confined := h1.login(t, pipeline)
+	onCall := h1.login(t, api.TokenRequest{Role: trust.RoleOperator, Grants: []topology.Grant{{Can: topology.CanOperate, Project: "none"}}})
 	columns := []column{
 		{name: "no certificate"},
 		{name: "other mesh", id: signed(t, other, otherID, trust.RoleAgent, "h2")},
@@ -98,6 +102,7 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 		holder("read", topology.CanRead),
 		holder("write", topology.CanWrite),
 		holder("read the app", topology.CanRead, "none"),
+		{name: "operate its project", id: onCall.id, token: onCall.token.ID, project: "none"},
 		holder("write the app", topology.CanWrite, "none"),
 		holder("write another app", topology.CanWrite, "non"),
 		{name: "confined to the app", id: confined.id, token: confined.token.ID},
@@ -162,7 +167,7 @@ func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]
 	}
 	all := memberOf(h1.agent).api.Routes()
 	join := aJoin(t, h1)
-	outcomes := measure(len(all), len(columns), func(row, i int) bool {
+	serves := func(row, i int) bool {
 		route, c := all[row].Pattern, columns[i]
 		method, path, body := harmless(t, route, join, cmp.Or(c.token, columns[7].token))
 		if c.about != "" {
@@ -173,7 +178,19 @@ func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]
 			t.Errorf("%s as %s: the leader serves it: %v; a host that is no voter differs", route, c.name, served)
 		}
 		return served
-	})
+	}
+	outcomes := measure(len(all), len(columns), func(row, i int) bool { return columns[i].project == "" && serves(row, i) })
+
+	last := slices.IndexFunc(columns, func(c column) bool { return c.project != "" })
+	app := intent.App{Name: "none", Count: new(0), Run: intent.Run{Command: []string{"/bin/true"}}}
+	apply := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{app}}, Set: columns[last].project}
+	if err := h1.Post(t.Context(), "/v1/apply", nil, apply, nil); err != nil {
+		t.Fatal(err)
+	}
+	for row, cells := range measure(len(all), 1, func(row, _ int) bool { return serves(row, last) }) {
+		outcomes[row][last] = cells[0]
+	}
+
 	routes := map[string][]string{} // by the rest of their row
 	for i, route := range all {
 		cells := append([]string{route.Right}, outcomes[i]...)

@@ -64,9 +64,6 @@ func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([
 // setSecret sets the current value of a secret, and rolls it out to the apps that use it.
 func (ctl *Control) setSecret(ctx context.Context, tx *transaction, req Named[api.SetSecretRequest]) (api.SetSecretResponse, error) {
 	name := req.Name
-	if err := checkSecretRequest(name, req.Body); err != nil {
-		return api.SetSecretResponse{}, err
-	}
 	st, project, err := readForSecret(ctx, tx, name, req.Body)
 	if err != nil {
 		return api.SetSecretResponse{}, err
@@ -130,6 +127,9 @@ func readForSecret(ctx context.Context, tx *transaction, name string, req api.Se
 		verb = "roll back"
 	}
 	if err := tx.caller.CheckSecretChange(st, verb, req.Project, name); err != nil {
+		return nil, "", err
+	}
+	if err := checkSecretRequest(name, req); err != nil {
 		return nil, "", err
 	}
 
