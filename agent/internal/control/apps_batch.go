@@ -188,7 +188,7 @@ func (ctl *Control) draftOperation(ctx context.Context, tx *transaction, op api.
 	case api.BatchRollbackSecret:
 		req := Named[api.SecretRollbackRequest]{Name: op.Target}
 		err := decodeBodyOf(op, &req.Body)
-		resp, err := callInBatch(ctx, ctl, tx, verb, RollbackSecret, req, err)
+		resp, err := callInBatch(ctx, ctl, tx, verb, rollbackOneSecret, req, err)
 		return draftedAnswer{resp, &resp.Revision}, err
 	}
 	return draftedAnswer{}, api.Errorf(api.CodeInvalid, "read batch: unknown action %q", clip.Text(verb))

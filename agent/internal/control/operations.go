@@ -69,7 +69,8 @@ var (
 	ListSecrets       = newOp(rights.ReadAny, (*Control).listSecrets)
 	SetSecret         = newOp(rights.WriteAny, (*Control).setSecret)
 	DeleteSecret      = newOp(rights.WriteAny, (*Control).deleteSecret)
-	RollbackSecret    = newOp(rights.WriteAny, (*Control).rollbackSecret)
+	RollbackSecret    = newOp(rights.OperateAny, (*Control).rollbackSecret) // as a step of a project's rollback
+	rollbackOneSecret = newOp(rights.WriteAny, (*Control).rollbackSecret)
 	GetSecretValues   = newOp(rights.AsAgent|rights.Workers, (*Control).getSecretValues)
 	ShareSecretKeys   = newOp(rights.AsAgent, (*Control).shareSecretKeys)
 	FetchSecretKeys   = newOp(rights.AsAgent, (*Control).fetchSecretKeys)

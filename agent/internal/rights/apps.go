@@ -39,13 +39,16 @@ func (c Caller) CheckDeclarations(state *state.State, req api.ApplyRequest, inte
 	switch {
 	case !op.Scoped():
 		return nil
-	case req.Prune && !mayPrune(op, state, req.Set, unchangedDeclarations(op, state, req, intents)):
-		return deniedError(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
 		return deniedError(op, "plan the loss or drain of hosts")
 	}
-	return cmp.Or(authorizeApplyRequest(op, state, req, intents),
-		authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
+	if err := authorizeApplyRequest(op, state, req, intents); err != nil {
+		return err
+	}
+	if req.Prune && !mayPrune(op, state, req.Set, unchangedDeclarations(op, state, req, intents)) {
+		return deniedError(op, "prune a set")
+	}
+	return cmp.Or(authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
 }
 
 // authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps.

@@ -283,6 +283,10 @@ func TestValuesThatAnApplyBringsFollowTheGrants(t *testing.T) {
 		expectAs(t, writer, 0, "", apply+shopWithPassword(t, "PASSWORD=second", ""))
 		virtual.Sleep(time.Minute)
 		expectDenied(t, m, onCall, "may only operate shop", "secret rollback shop-password")
+		batch := api.BatchRequest{Operations: []api.Operation{{Action: api.BatchRollbackSecret, Target: "shop-password"}}}
+		if err := onCall.Post(t.Context(), "/v1/batch", nil, batch, nil); api.CodeOf(err) != api.CodeDenied {
+			t.Errorf("a batch rolls back the secret: %v", err)
+		}
 		expectAs(t, onCall, 0, "", "rollback shop/ --accept secret-change")
 		wantPassword(t, m, "first", "shop-db", "shop-web")
 
