@@ -1,7 +1,7 @@
 package client
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/load/docker"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -21,11 +22,14 @@ type Declaration struct {
 	// Path is the file or directory that the intents came from. Local packages and image archives
 	// are relative to it. Empty: the working directory.
 	Path string
-	// Set is the name under which these objects are managed as a group, like a Helm release. If Prune is true, Apply deletes
-	// members of the group that are no longer declared. If such an app has data, that is the risk
+	// Set is the name of the project that these declarations belong to. If Prune is true, Apply deletes
+	// members of the project that are no longer declared. If such an app has data, that is the risk
 	// prune-data.
 	Set   string
 	Prune bool
+	// Prefixed says that the names have the prefix of the project Set. Load sets it for ProjectOptions.Name and for Compose,
+	// unless the mesh still has a voter of release 0.6.
+	Prefixed bool
 	// Accept lists the kinds of risks that do not refuse the apply. Preview.Risks lists the risks, and so does RisksOf for the
 	// error of a refused apply.
 	Accept []api.RiskKind
@@ -64,6 +68,9 @@ type Declaration struct {
 
 	// Project is set by Load for a Compose project.
 	Project *Project
+
+	compareErr error    // why Load could not compare the declarations with the mesh, although their names depend on it
+	otherApps  []string // the deployed apps of a project of HCL or Go that these declarations lack
 }
 
 // Project describes the Compose project of a Declaration.
@@ -76,15 +83,14 @@ type Project struct {
 	// variable. Mask these values in messages that others may read.
 	Variables map[string]string
 
-	compareErr error // why the project could not be compared with the mesh; nil if it was
-	engine     docker.Project
-	risks      []api.Risk // the risks that follow from unset variables
+	engine docker.Project
+	risks  []api.Risk // the risks that follow from unset variables
 }
 
 // LoadOptions are the options of LoadWith.
 type LoadOptions struct {
-	Set     string // value for Declaration.Set; also used as the Compose project name
-	Take    bool   // allows replacing declarations of other sets; see Declaration.Take
+	Set     string // names the project, as Project.Name does, but gives HCL and Go no prefix
+	Take    bool   // allows replacing declarations of other projects; see Declaration.Take
 	Project ProjectOptions
 	Pull    []string // overrides the image pull policies; see Declaration.Pull
 	// Offline loads a Compose project as if it had never been deployed, and contacts no agent. Use the result only with
@@ -100,7 +106,7 @@ type LoadOptions struct {
 // Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory with a Go program that
 // calls intent.Main. The path "-" is Config.Stdin, with HCL, Compose or JSON.
 //
-// The conversion of a Compose project depends on the apps in the mesh, so Load asks the agent. If that fails, the
+// The names of a project depend on the apps in the mesh, so Load asks the agent for them. If that fails, the
 // Declaration can still be passed to Validate, but Plan and Apply return the error.
 func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 	return c.LoadWith(ctx, path, LoadOptions{lenient: true})
@@ -109,32 +115,26 @@ func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 // LoadWith is Load with options. It fails if it needs the mesh and gets no answer.
 func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Declaration, error) {
 	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
-	unchecked := api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", path)
 	var accept []api.RiskKind
 	accept, o.Project.Accept = splitAccept(o.Project.Accept)
 	l.Set, l.Project = o.Set, load.ProjectOptions(o.Project)
-	l.Mesh = func(ctx context.Context) (mesh *load.DeployedState, _ error) {
-		switch {
-		case o.From != nil:
-			saved, err := readSnapshot(bytes.NewReader(o.From))
-			if err != nil {
-				return nil, err
-			}
-			return meshFromState(saved.State), nil
-		case o.Offline:
-			return nil, nil
-		}
-		mesh, unchecked = c.readMeshForProject(ctx)
-		if unchecked != nil && o.lenient {
-			return nil, nil
-		}
-		return mesh, unchecked
-	}
+	mesh := &meshForLoad{client: c, path: path, options: o}
+	l.Mesh = mesh.read
 
 	in, project, err := l.Read(ctx, path)
-	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData, Accept: accept}
+	scope := naming.Scope{Take: o.Take}
+	if err == nil && project == nil && o.Project.Name != "" {
+		scope.Project, err = o.Project.Name, o.checkProjectName()
+	}
+	if err == nil {
+		in, err = l.ResolveNames(ctx, in, scope)
+	}
+
+	d := Declaration{Intents: in, Path: path, Set: cmp.Or(o.Set, scope.Project), Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData, Accept: accept}
+	d.Prefixed = (project != nil || scope.Project != "") && (mesh.state == nil || !mesh.state.BelowWriter)
+	d.compareErr, d.otherApps = mesh.unchecked, mesh.undeclaredApps(scope.Project, in)
 	if project != nil {
-		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, compareErr: unchecked}
+		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped}
 		d.Project.Stranger = admit.MayBeOtherProject(project.Stays, project.Added, len(project.Dropped))
 		d.Project.Variables = project.Variables
 		d.Project.engine = docker.Project{Name: project.Name, Volumes: project.Named}
@@ -152,14 +152,14 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 }
 
 // checkNotEmpty refuses an empty declaration: with Prune, a file that a failed generator left empty would remove the whole
-// set. An explicit empty list of apps is allowed to do that.
+// project. An explicit empty list of apps is allowed to do that.
 func (d Declaration) checkNotEmpty(verb string) error {
 	intents, operation := d.Intents, strings.TrimSpace(verb+" "+d.Path)
 	switch {
 	case !intents.Empty(), d.Prune && intents.Apps != nil:
 		return nil
 	case d.Prune:
-		return api.Invalidf(`%s: it declares nothing; to remove the whole set, give {"apps":[]} on standard input`, operation)
+		return api.Invalidf(`%s: it declares nothing; to remove the whole project, give {"apps":[]} on standard input`, operation)
 	}
 	return api.Invalidf("%s: it declares nothing", operation)
 }

@@ -20,7 +20,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, e
 		return nil, err
 	}
 
-	mesh := &load.DeployedState{NoNetworks: !sets.OwnNetworks, SecretSets: sets.Deployed.SecretSets}
+	mesh := &load.DeployedState{NoNetworks: !sets.OwnNetworks, SecretSets: sets.Deployed.SecretSets, Partial: sets.Partial}
 	mesh.Dev, mesh.BelowWriter = sets.Dev, sets.Level < state.WriterLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {

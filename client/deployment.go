@@ -53,9 +53,9 @@ func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error
 }
 
 func (c *Client) prepare(ctx context.Context, d Declaration, planOnly bool) (*Deployment, error) {
-	// Load could not match the Compose project against the deployed apps. Applying it anyway might create duplicates.
-	if d.Project != nil && d.Project.compareErr != nil {
-		return nil, d.Project.compareErr
+	// Load could not match the project against the deployed apps. Applying it anyway might create duplicates.
+	if d.compareErr != nil {
+		return nil, d.compareErr
 	}
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
@@ -270,6 +270,10 @@ func (dep *Deployment) applyRequest(scenario WhatIf) api.ApplyRequest {
 		Lose: scenario.Lose, Drain: scenario.Drain, Secrets: dep.decl.Secrets,
 	}
 	req.Take, req.Keep = dep.decl.Take, dep.decl.Keep
+	req.Prefixed, req.Shared = dep.decl.Prefixed, dep.decl.sharesDeclarations()
+	if !req.Prune { // a project may have several directories, so the apps of the others are no sign of the risk other-project
+		req.Keep = slices.Concat(req.Keep, dep.decl.otherApps)
+	}
 	return req
 }
 

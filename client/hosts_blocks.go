@@ -43,8 +43,8 @@ func (dep *Deployment) applyHostBlocks(ctx context.Context) error {
 		return err
 	}
 
-	resp, err := postOnce[api.ApplyResponse](ctx, c,
-		"/v1/apply", api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take})
+	blocks := api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take, Prefixed: req.Prefixed, Shared: req.Shared}
+	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", blocks)
 	if err != nil {
 		return err
 	}

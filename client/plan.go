@@ -116,7 +116,7 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	if err != nil {
 		return Preview{}, err
 	}
-	if why := b.State.CheckNoOwnershipConflict(d.Set, in); why != nil && !d.Take {
+	if why := b.State.CheckNoOwnershipConflict(d.Set, in, d.sharesDeclarations()); why != nil && !d.Take {
 		return Preview{}, why
 	}
 

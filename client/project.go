@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -8,15 +9,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
+// ProjectOptions say how LoadWith reads a project. All but Name and CopyData are for Compose. They are the flags of ganglion apply.
 type ProjectOptions struct {
 	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
 	// was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // project name; default: the value of --set, or else the name that Compose would choose
+	Name     string // the project, whose prefix the names get; default for Compose: the value of --set, or else as Compose chooses
 	Profiles []string
 	EnvFiles []string
 	Accept   []string // kinds of risks for Declaration.Accept, and the unsupported Compose keys that may be ignored; "all" is all keys
@@ -45,6 +47,66 @@ func (s *Stale) Sets(ctx context.Context) (api.Sets, error) {
 // Sets is like Client.Sets, but the agent or the nearest voter answers from its own state, which may be stale.
 func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 	return get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
+}
+
+// checkProjectName validates Project.Name for declarations in HCL or Go.
+func (o LoadOptions) checkProjectName() error {
+	if err := syntax.CheckProject(o.Project.Name); err != nil {
+		return api.Invalidf("name the project: %v", err)
+	}
+	if o.Set != "" && o.Set != o.Project.Name {
+		return api.Invalidf("name the project: -p %s and --set %s differ; give only -p, or only --set for names without a prefix", o.Project.Name, o.Set)
+	}
+	return nil
+}
+
+// sharesDeclarations reports whether the declaration has host blocks, backup targets or an ingress that belong to no project.
+func (d Declaration) sharesDeclarations() bool {
+	in := d.Intents
+	return d.Prefixed && d.Project == nil && (len(in.Hosts)+len(in.BackupTargets) > 0 || in.Ingress != nil)
+}
+
+// meshForLoad reads the mesh for one call of LoadWith, at most once.
+type meshForLoad struct {
+	client  *Client
+	path    string
+	options LoadOptions
+
+	state     *load.DeployedState
+	unchecked error // why state is not that of the running mesh; nil if it is, or if nothing has asked for it
+}
+
+func (m *meshForLoad) read(ctx context.Context) (*load.DeployedState, error) {
+	if m.state != nil || m.unchecked != nil {
+		return m.state, nil
+	}
+	m.unchecked = api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", m.path)
+	switch {
+	case m.options.From != nil:
+		saved, err := readSnapshot(bytes.NewReader(m.options.From))
+		if err != nil {
+			return nil, err
+		}
+		m.state = meshFromState(saved.State)
+	case !m.options.Offline:
+		if m.state, m.unchecked = m.client.readMeshForProject(ctx); !m.options.lenient {
+			return m.state, m.unchecked
+		}
+	}
+	return m.state, nil
+}
+
+// undeclaredApps returns the deployed apps of a project that the intents lack.
+func (m *meshForLoad) undeclaredApps(project string, in intent.Intents) (names []string) {
+	if m.state == nil || project == "" {
+		return nil
+	}
+	for _, a := range m.state.Apps {
+		if a.Set == project && !slices.ContainsFunc(in.Apps, func(declared intent.App) bool { return declared.Name == a.Spec.Name }) {
+			names = append(names, a.Spec.Name)
+		}
+	}
+	return names
 }
 
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -22,6 +23,16 @@ func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRe
 			req.Accept = accept
 			return postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
 		})
+	}
+
+	if req.Project != "" {
+		sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
+		if err != nil {
+			return nil, err
+		}
+		if sets.Level < state.WriterLevel { // a voter of 0.6 cannot store the project
+			req.Project = ""
+		}
 	}
 
 	// A leader of 0.6 refuses the key "replace", and replaces a value unless it gets "if_missing".

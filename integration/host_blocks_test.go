@@ -185,7 +185,7 @@ func TestHostSettingsRefuseOperatorTokensAndCannotTakeTheAgentsPort(t *testing.T
 		}
 		return nil
 	})
-	refusedWith(t, h, "the set a declares", "apply", "--set", "b", h.File("other.hcl", `host "*" { allow_run = true }`))
+	refusedWith(t, h, "project a declares", "apply", "--set", "b", h.File("other.hcl", `host "*" { allow_run = true }`))
 
 	h.File("app.hcl", sleepers("a", 1))
 	token := strings.TrimSpace(h.Must("token", "create", "--role", "operator", "--can", "write"))

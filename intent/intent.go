@@ -19,7 +19,7 @@ func (in Intents) Empty() bool { return in.maxDeclarationsPerKind() == 0 }
 // Count, PerHost, Singleton and Schedule may be set; with none of them, and without Once, one copy runs.
 type App struct {
 	Name string `json:"name" hcl:",label"`
-	// Service is the app's short name within its set of apps, such as "db" for the app shop-db. Default: the app's name.
+	// Service is the app's short name within its project, such as "db" for the app shop-db. Default: the app's name without the prefix of apply -p.
 	Service string `json:"service,omitempty"`
 
 	Count     *int   `json:"count,omitempty"`     // copies in the whole mesh, 0 to 10000; default 1

@@ -258,6 +258,8 @@ type ApplyRequest struct {
 	Accept []RiskKind `json:"accept,omitempty"`
 	// Prefixed says that the names carry the prefix of the project Set, as those of apply -p and of Compose do.
 	Prefixed bool `json:"prefixed,omitempty"`
+	// Shared says that the project does not become the owner of the host blocks, the backup targets and the ingress.
+	Shared bool `json:"shared,omitempty"`
 	// Note describes the release that this apply makes.
 	Note string `json:"note,omitempty"`
 }

@@ -157,6 +157,7 @@ func (p *planner) decide() Decision {
 	p.draft.out.YieldsAddress = p.view.hostToReleaseIngressAddress()
 	p.leases.endLeases()
 	p.balance.plan()
+	p.draft.deleteLeftSecrets()
 	return p.draft.build()
 }
 

@@ -22,6 +22,7 @@ type decisionBuilder struct {
 	rollouts              []state.SetRollout // at most one for each app
 	runs                  []state.RunRecord
 	expiredJobs           []string // finished jobs to delete
+	leftSecrets           []string // the secrets of deleted projects that are due for deletion
 	leaseEnds             []state.EndLease
 	addresses             []state.LeaseGrant
 	transfers             []state.AdvanceTransfer
@@ -247,6 +248,9 @@ func (d *decisionBuilder) build() Decision {
 
 	for _, name := range d.expiredJobs {
 		d.out.Commands = append(d.out.Commands, state.Command{DeleteApp: &state.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
+	}
+	for _, name := range d.leftSecrets {
+		d.out.Commands = append(d.out.Commands, state.Command{DeleteSecret: &state.DeleteSecret{Name: name}})
 	}
 	return d.out
 }

@@ -134,6 +134,7 @@ func (t *txn) applyCommand(before *State, c Command, events []OutboxEvent) ([]Ou
 	}
 
 	dispatcher.transfers.endObsoleteTransfers()
+	dispatcher.secrets.markLeftSecrets(before, c.PutIntents)
 	dispatcher.secrets.retireUnusedValues()
 	return events, dispatcher.secrets.checkLimits()
 }

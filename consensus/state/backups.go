@@ -157,7 +157,7 @@ type backupTargetEditor struct {
 func (ed *backupTargetEditor) storeTargets(c PutIntents) *topology.Rejected {
 	seenNames := map[string]bool{}
 	for _, spec := range c.Intents.BackupTargets {
-		if r := ed.putTarget(spec, c.Set, seenNames); r != nil {
+		if r := ed.putTarget(spec, c.ownerOfShared(), seenNames); r != nil {
 			return r
 		}
 		if r := checkPasswordNotGenerated(ed.state, spec); r != nil {

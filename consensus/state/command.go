@@ -118,6 +118,8 @@ type PutIntents struct {
 	// copied files into their volumes; see App.AwaitsData.
 	Keep      []string `json:"keep,omitempty"`
 	AwaitData []string `json:"await_data,omitempty"`
+	// Shared says that Set does not become the owner of the host blocks, the backup targets and the ingress.
+	Shared bool `json:"shared,omitempty"`
 	// Far names the reflex rules in this command whose actions affect more than their own host, in the format of RuleKey.
 	// When such a rule is new or changed, it is rolled out to the hosts in stages.
 	Far     []string `json:"far,omitempty"`

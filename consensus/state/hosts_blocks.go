@@ -78,8 +78,8 @@ func (ed hostBlockEditor) store(c PutIntents) *topology.Rejected {
 	for _, spec := range c.Intents.Hosts {
 		b, existed := hostBlockOf(ed.state, spec.Name)
 		if !existed || !sameEncoding(b.Spec, spec) {
-			b = HostBlock{Spec: spec, Set: cmp.Or(c.Set, b.Set)}
-		} else if c.Set != "" && c.Set != b.Set {
+			b = HostBlock{Spec: spec, Set: cmp.Or(c.ownerOfShared(), b.Set)}
+		} else if c.ownerOfShared() != "" && c.Set != b.Set {
 			b.Set = "" // declared by more than one project: clear the owner, so that none of them deletes it
 		}
 		list = append(list, b)

@@ -21,7 +21,7 @@ type ingressEditor struct {
 func (ed *ingressEditor) storeOrPruneIngress(c PutIntents) {
 	switch old := ed.state.ingress; {
 	case c.Intents.Ingress != nil:
-		ed.put(*c.Intents.Ingress, c.Set)
+		ed.put(*c.Intents.Ingress, c.ownerOfShared())
 	case old != nil && c.Prune && old.Set == c.Set:
 		ed.drop()
 	}

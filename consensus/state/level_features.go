@@ -53,6 +53,8 @@ var features = []Feature{
 		"state.UpdatePlacements.Remember", "state.App.LastHosts", "state.DismissAppWarnings.MountHome", "state.App.MountHomeKnown",
 	}},
 	{Level: WriterLevel, Name: "the record of a copy that a reflex has stopped", Fields: []string{"state.Command.RuleStop", "state.App.RuleStops"}},
+	{Level: WriterLevel, Name: "a declaration that projects share", Fields: []string{"state.PutIntents.Shared"}},
+	{Level: WriterLevel, Name: "the secrets of a deleted project", Fields: []string{"state.Secret.LeftBy"}},
 	{Level: WriterLevel, Name: "no_backup of an app", Fields: []string{"intent.App.NoBackup"}},
 	{Level: WriterLevel, Name: "the restore of a large snapshot", Fields: []string{
 		"state.Command.StageRestore", "state.Restore.Part", "state.stateSnapshot.StagedRestore",

@@ -36,6 +36,9 @@ type Secret struct {
 	// garbage-collected: once nothing uses it, the Until field holds its expiry time in Unix seconds.
 	Set   string `json:"set,omitempty"`
 	Until int64  `json:"until,omitempty"`
+	// LeftBy lists the apps of the deleted project that has left this secret behind. The leader deletes the secret when Until
+	// has passed and no host keeps their data. A new value or a new use empties the list.
+	LeftBy []string `json:"left_by,omitempty"`
 }
 
 // SecretValue is one version of a secret.

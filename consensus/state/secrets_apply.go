@@ -100,7 +100,7 @@ func (ed *secretEditor) put(c PutSecret) *topology.Rejected {
 		next.Last, next.Values = c.Value.Version, append(slices.Clone(next.Values), c.Value)
 	}
 
-	next.Name, next.Current, next.Set = c.Name, c.Value.Version, cmp.Or(next.Set, c.Set)
+	next.Name, next.Current, next.Set, next.LeftBy = c.Name, c.Value.Version, cmp.Or(next.Set, c.Set), nil
 	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.rejectGeneratedPassword(c.Name)); r != nil {
 		return r
 	}

@@ -85,16 +85,19 @@ func MeshUses(s *State, secret string) bool {
 
 // expireUnusedProjectSecrets garbage-collects the secrets that came with an apply, as opposed to being set by hand. A secret
 // is deleted after a week without use. The delay exists because the kept data of a deleted app may still need it.
+// A secret with LeftBy gets the same time, but the leader deletes it.
 func (ed *secretEditor) expireUnusedProjectSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x
-		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {
+		if (x.Owner() != "" || len(x.LeftBy) > 0) && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {
 			next.Until = cmp.Or(x.Until, now+retiredSeconds)
+		} else {
+			next.Until, next.LeftBy = 0, nil
 		}
 		switch {
-		case next.Until != 0 && next.Until <= now:
+		case next.Until != 0 && next.Until <= now && len(next.LeftBy) == 0:
 			ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
-		case next.Until != x.Until:
+		case next.Until != x.Until || len(next.LeftBy) != len(x.LeftBy):
 			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
 		}
 	}

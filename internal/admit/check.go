@@ -9,6 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // CheckIntents validates intents and returns them with all defaults filled in.
@@ -59,6 +61,10 @@ func checkPushed(in intent.Intents) error {
 func CheckDeclared(in intent.Intents) error {
 	if err := in.Validate(); err != nil {
 		return api.Errorf(api.CodeInvalid, "%v", err)
+	}
+	if ref, found := naming.FirstQualified(in); found {
+		return api.Errorf(api.CodeInvalid, "%s: only ganglion apply and Client.Load resolve %s; write the name that the %s has in the mesh",
+			ref.Path, syntax.Quote(ref.Name), ref.Kind)
 	}
 	return checkCompiles(in)
 }
@@ -120,6 +126,6 @@ func WhatIfOf(r api.ApplyRequest, in intent.Intents, voters []string) (state.Wha
 		return what, nil
 	}
 	far, err := Far(in)
-	what.Put = &state.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Keep: r.Keep, Far: far}
+	what.Put = &state.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Keep: r.Keep, Far: far, Shared: r.Shared}
 	return what, err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/units"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -138,7 +139,8 @@ func (l Loader) parseHCL(read func(hcl.Options) (intent.Intents, error)) (intent
 	if err != nil {
 		return intent.Intents{}, err
 	}
-	in, err := read(hcl.Options{Judge: judge.Reflex, Vars: l.Vars})
+	checkRule := func(r intent.Reflex, app string) error { return judge.Reflex(naming.ResolveRule(r), app) }
+	in, err := read(hcl.Options{Judge: checkRule, Vars: l.Vars})
 	return in, api.Invalid(err)
 }
 

@@ -16,7 +16,7 @@ type ProjectOptions struct {
 	// Explicit is set if the first file was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // project name; default: the value of --set, or else the name that Compose would choose
+	Name     string // the project, whose prefix the names get; default for Compose: the value of --set, or else as Compose chooses
 	Profiles []string
 	EnvFiles []string
 	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
@@ -35,8 +35,6 @@ type ProjectOptions struct {
 // firstSetFlag returns the flag of the first Compose-only option that is set, or "".
 func (o ProjectOptions) firstSetFlag() string {
 	switch {
-	case o.Name != "":
-		return "--project-name"
 	case len(o.Profiles) > 0:
 		return "--profile"
 	case len(o.EnvFiles) > 0:
@@ -53,6 +51,7 @@ func (o ProjectOptions) firstSetFlag() string {
 type DeployedState struct {
 	Apps       []compose.DeployedApp
 	SecretSets map[string]string // maps each secret to the project that owns it; nil if unknown
+	Partial    []string          // the projects that have more apps than the user may see
 	NoNetworks bool              // no host can give a copy its own network
 
 	Dev, BelowWriter bool // see compose.Options

@@ -26,6 +26,8 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 		return api.Invalidf("convert: %w; for an installed unit, run: systemctl cat %s | ganglion convert -", err, textfile.QuoteArgForMessage(filepath.Base(path)))
 	case IsDir(path) || !units.IsUnit(path, first.Text) || isCompose(first.Text):
 		return l.WriteComposeAsHCL(out, path, showPasswords)
+	case l.Project.Name != "":
+		return api.Invalidf("convert: --project-name is for Compose projects; leave it out")
 	case l.Project.firstSetFlag() != "":
 		return api.Invalidf("convert: %s is for Compose projects; leave it out", l.Project.firstSetFlag())
 	}

@@ -57,7 +57,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	if !tx.caller.IsAdmin() {
 		intents.Hosts = state.WithoutForeignBlocks(st, req.Set, intents.Hosts)
 	}
-	blocks := state.PutIntents{Intents: intent.Intents{Hosts: intents.Hosts}, Set: req.Set, Prune: req.Prune}
+	blocks := state.PutIntents{Intents: intent.Intents{Hosts: intents.Hosts}, Set: req.Set, Prune: req.Prune, Shared: req.Shared}
 	a.adminOnlyErr = cmp.Or(
 		tx.caller.CheckMeshBackup(st, intents.BackupTargets), tx.caller.CheckHostBlocks(state.Changes(st, blocks)),
 		tx.caller.CheckRepairConsent(st, intents),
@@ -81,6 +81,7 @@ func (ctl *Control) admit(ctx context.Context, tx *transaction, st *state.State,
 	a.hidden, a.waited = hidden, a.waited || asked
 
 	a.put = state.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune, Keep: req.Keep, AwaitData: req.AwaitData}
+	a.put.Shared = req.Shared
 	if a.put.Far, err = admit.Far(intents); err != nil {
 		return a, err
 	}

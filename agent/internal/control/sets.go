@@ -103,7 +103,7 @@ func (ctl *Control) getStaleSets(_ context.Context, tx *transaction, _ None) (ap
 // checkProjectTakeover rejects a request that would take over declarations which belong to another project. The user can
 // allow that explicitly, through req.Take.
 func checkProjectTakeover(state *state.State, req api.ApplyRequest) error {
-	if why := state.CheckNoOwnershipConflict(req.Set, req.Intents); why != nil && !req.Take {
+	if why := state.CheckNoOwnershipConflict(req.Set, req.Intents.Normalize(), req.Shared); why != nil && !req.Take {
 		return mesh.Rejection(why)
 	}
 	return nil

@@ -63,6 +63,9 @@ func authorizeApplyRequest(op api.Operator, st *state.State, req api.ApplyReques
 	// A token that is limited to some apps may change only apps. Other declarations, such as backup targets, are accepted
 	// only if they are identical to the stored ones.
 	same := unchangedDeclarations(op, st, req, intents)
+	if req.Shared {
+		same = append(same, state.RepeatedSharedDeclarations(st, intents)...)
+	}
 	for kind, name := range intents.Names() {
 		if slices.Contains(same, state.KeyOf(kind, name)) {
 			continue

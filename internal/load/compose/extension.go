@@ -3,11 +3,11 @@ package compose
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/spec/expr"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 )
 
 // readProjectExtension converts the project-level x-ganglion keys: backup_target, notify, sense, reflex, host and ingress.
@@ -60,27 +60,19 @@ func (p *project) readProjectExtension() {
 	}
 }
 
-// actionsOnApps are the actions whose target is an app.
-var actionsOnApps = []string{"restart", "stop", "signal", "throttle", "evict"}
-
 // readReflex decodes one automation rule from x-ganglion.reflex. Service names in its scope and actions are translated to
 // app names, and the names of the project's senses to those in the mesh.
 func (p *project) readReflex(n *model.Node) (rule intent.Reflex, ok bool) {
 	rule.Name, ok = n.Key, decodeBlock(p, n, &rule)
-	if name, isCopy := strings.CutPrefix(rule.Scope, "copy:"); isCopy && p.serviceByName[name] != nil {
-		rule.Scope = "copy:" + p.serviceByName[name].app.Name
-	}
-	if name, isSense := strings.CutPrefix(rule.Scope, "sense:"); isSense {
-		rule.Scope = "sense:" + p.senseNameInMesh(name)
-	}
-	rule.When, rule.Clear = expr.RenameSenses(rule.When, p.senseNameInMesh), expr.RenameSenses(rule.Clear, p.senseNameInMesh)
-
-	for i, action := range rule.Act {
-		if s := p.serviceByName[action.Target]; s != nil && slices.Contains(actionsOnApps, action.Op) {
-			rule.Act[i].Target = s.app.Name
+	return naming.RewriteRule(rule, func(ref naming.Reference) string {
+		if ref.Kind == naming.Sense {
+			return p.senseNameInMesh(ref.Name)
 		}
-	}
-	return rule, ok
+		if s := p.serviceByName[ref.Name]; s != nil {
+			return s.app.Name
+		}
+		return ref.Name
+	}), ok
 }
 
 // senseNameInMesh returns the mesh's name for a sense of the project. Any other name means a sense of the mesh.
@@ -102,7 +94,7 @@ func readReflexes(s *service) {
 }
 
 func (p *project) withProjectPrefix(key string) string {
-	return p.meshWideName(key, func(string) bool { return false })
+	return naming.MeshName(p.Set, key)
 }
 
 // fail records a fatal finding about a value below x-ganglion, so that the project is refused.

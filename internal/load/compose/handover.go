@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 )
 
 // A Compose named volume belongs to the project, but ganglion stores its data with one app. The user may later move the
@@ -73,7 +74,7 @@ func (p *project) findDeployedVolumeData(volume string, mountsOfVolume, allMount
 			case d.Set != p.Set || slices.ContainsFunc(allMounts, mounted):
 			case slices.ContainsFunc(mountsOfVolume, borrows):
 				return deployedVolumeRef{d.Spec, name}, true
-			case name == sanitizeName(volume) && v.Path != "" && v.Source == "" && v.File == "" && !p.isInactive(d.Spec):
+			case name == naming.Sanitize(volume) && v.Path != "" && v.Source == "" && v.File == "" && !p.isInactive(d.Spec):
 				candidates = append(candidates, deployedVolumeRef{d.Spec, name})
 			}
 		}

@@ -2,8 +2,6 @@ package compose
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -18,25 +17,12 @@ import (
 // long.
 func AppSetNameForProject(project string) string {
 	if len(project) > syntax.MaxName {
-		return withHashSuffix(project, project)
+		return naming.WithHashSuffix(project, project)
 	}
 	return project
 }
 
 var notInNames = lazyregexp.New(`[^a-z0-9]+`)
-
-// sanitizeName reduces text to the characters that ganglion allows in names. The result may be empty or too long.
-func sanitizeName(text string) string {
-	return strings.Trim(notInNames().ReplaceAllString(strings.ToLower(text), "-"), "-")
-}
-
-// withHashSuffix appends a short hash to a base name, as in shop-db-3fa9c1. The base is sanitized and shortened so that the
-// result is a valid name.
-func withHashSuffix(base, hashInput string) string {
-	sum := sha256.Sum256([]byte(hashInput))
-	base = sanitizeName(base)
-	return strings.Trim(base[:min(len(base), syntax.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
-}
 
 // uniqueValidName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
 // without valid characters.
@@ -48,20 +34,6 @@ func uniqueValidName(name, fallback string, taken func(string) bool) string {
 		name = base + "-" + strconv.Itoa(n)
 	}
 	return name
-}
-
-// meshWideName returns the name in the mesh for an app or a secret of the project: PROJECT-NAME. If that name is taken
-// or invalid, it appends a hash.
-func (p *project) meshWideName(name string, taken func(string) bool) string {
-	full := sanitizeName(p.Set + "-" + name)
-	if syntax.CheckName(full) == nil && !taken(full) {
-		return full
-	}
-	for identity := p.Set + "/" + name; ; identity += "/" {
-		if other := withHashSuffix(full, identity); !taken(other) {
-			return other
-		}
-	}
 }
 
 // createServices creates the conversion state of each Compose service, and names its app. An app that is already deployed
@@ -98,7 +70,7 @@ func (p *project) createServices(list []*model.Node) {
 		former := s.adoptAppOfRenamedService(unmatched)
 		s.app = intent.App{Name: s.deployed.Name, Run: intent.Run{Image: blankImage}}
 		if s.app.Name == "" {
-			s.app.Name = p.meshWideName(s.source.Key, func(name string) bool { return taken[name] })
+			s.app.Name = naming.FreeMeshName(p.Set, s.source.Key, func(name string) bool { return taken[name] })
 		}
 		taken[s.app.Name] = true
 		s.updateAppOrReportKey(s.source.Pos, "name", func(a *intent.App) { a.Service = s.source.Key })
@@ -118,7 +90,7 @@ func (s *service) adoptAppOfRenamedService(orphans map[string]intent.App) (forme
 	var found []string
 	for key, a := range orphans {
 		if a.Service != "" && slices.ContainsFunc(s.source.Get("volumes").All(), func(m *model.Node) bool {
-			name := sanitizeName(m.Get("source").String())
+			name := naming.Sanitize(m.Get("source").String())
 			v, ok := a.Volumes[name]
 			hasData := v.From == "" || s.project.isVolumeOfPreviousApp(name, v)
 			return ok && m.Get("type").String() == kindVolume && hasData && v.Path == cleanPath(m.Get("target").String())

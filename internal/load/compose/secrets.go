@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/load/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 )
 
 // beforePassword matches text that ends just before a password, such as "password=" or "://user:".
@@ -20,7 +21,7 @@ var beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token
 // secretName returns the mesh-wide name for a secret of the project. It avoids names that belong to another project, and
 // names that the callback reports as holding a different value.
 func (p *project) secretName(label string, hasOtherValue func(name string) bool) string {
-	return p.meshWideName(label, func(name string) bool {
+	return naming.FreeMeshName(p.Set, label, func(name string) bool {
 		set, exists := p.SecretSets[name]
 		return exists && set != p.Set || hasOtherValue(name)
 	})
@@ -100,7 +101,7 @@ func (s *service) addProjectSecret(pos model.Pos, label string, value []byte) st
 	// Two services may give one variable different values in their env files. The second secret then gets the service's name
 	// as a prefix.
 	name := p.secretName(label, hasOtherValue)
-	if hasOtherValue(sanitizeName(p.Set+"-"+label)) || p.keepsDeployedSecret(label) && name != deployed {
+	if hasOtherValue(naming.Sanitize(p.Set+"-"+label)) || p.keepsDeployedSecret(label) && name != deployed {
 		name = p.secretName(s.source.Key+"-"+label, hasOtherValue)
 	}
 	p.secrets[name] = value
@@ -148,7 +149,7 @@ func secretContent(s *service, pos model.Pos, name string) (string, bool) {
 	value := []byte(declared.Get("content").String())
 	switch file := declared.Get("file").String(); {
 	case declared.Get("external").True():
-		name = sanitizeName(cmp.Or(declared.Get("name").String(), name))
+		name = naming.Sanitize(cmp.Or(declared.Get("name").String(), name))
 		if _, exists := p.SecretSets[name]; !exists && p.SecretSets != nil {
 			s.reportFatal(pos, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 )
 
 // baseName returns the text from which the name of the mount's volume is derived.
@@ -44,7 +45,7 @@ func (m *mount) deployedVolumeName() string {
 	// the deployed volume could belong to another mount: one with the same name, or one at the volume's old path. For a
 	// Compose named volume, only the name counts.
 	alsoMatches := func(o *mount) bool {
-		isOtherVolume := m.kind == kindVolume && m.source != "" && sanitizeName(o.baseName()) != sanitizeName(m.baseName())
+		isOtherVolume := m.kind == kindVolume && m.source != "" && naming.Sanitize(o.baseName()) != naming.Sanitize(m.baseName())
 		return o != m && (o.target == volumes[base].Path && !isOtherVolume || o.baseName() == m.baseName())
 	}
 	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, alsoMatches) {

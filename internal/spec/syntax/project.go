@@ -7,12 +7,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// projectForm is the form of a project's name. Compose allows underscores in it.
-var projectForm = lazyregexp.New(`^[a-z0-9][a-z0-9_-]{0,62}$`)
+// projectForm is the form of a project's name with underscores, which Compose allows.
+var projectForm = lazyregexp.New(`^[a-z0-9][a-z0-9_-]{0,127}$`)
 
 // CheckProject validates the name of a project.
 func CheckProject(name string) error {
-	if projectForm().MatchString(name) {
+	if strings.Contains(name, "_") && projectForm().MatchString(name) {
 		return nil
 	}
 	return CheckName(name)

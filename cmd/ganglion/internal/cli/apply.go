@@ -71,8 +71,9 @@ first, by docker, podman or buildah. A registry that refuses or is down is an er
 --pull missing keeps the present images. After a tag has moved, an app with data keeps
 its image, unless run.pull, pull_policy, --pull or your answer at a terminal decides.
 
-A Compose project is a set, named as Compose names it, and --prune needs no --set.
-Several Compose files are merged. No apply takes an app of another set without --take.
+With -p NAME, apps, secrets and rules get the prefix NAME-, and a bare name in the files
+stays in that project; PROJECT/NAME and /NAME reach outside. Compose has a default for -p.
+Several Compose files are merged. No apply takes an app of another project without --take.
 With --file, no override file is read by itself. --prune waits until new services are
 ready, and keeps those of inactive profiles.
 
@@ -86,8 +87,8 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	}
 
 	a.source.addApplyFlags(cmd)
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the declarations that the set no longer has")
-	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "remove the declarations of the project that PATH no longer has")
+	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the project; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.keptData, "kept-data", false, "start a new app from the data that a host keeps of a deleted app of its name")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")

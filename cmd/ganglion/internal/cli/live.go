@@ -27,13 +27,13 @@ func liveProgramsCommand(c *cli) *cobra.Command {
 		listLiveProgramsCommand(c), showLiveProgramCommand(c), replayProgramRunCommand(c), printProgramInputCommand(c), approveProgramChangesCommand(c),
 		liveProgramActionCommand(c, "pause", "Stop a live program, and let users change its apps", client.Live.Pause,
 			"is paused; its apps stay as they are, and are yours to change until ganglion live resume"),
-		liveProgramActionCommand(c, "resume", "Give a set back to its live program", client.Live.Resume, "runs again, and undoes the changes that were made by hand"),
+		liveProgramActionCommand(c, "resume", "Give a project back to its live program", client.Live.Resume, "runs again, and undoes the changes that were made by hand"),
 		liveProgramActionCommand(c, "delete", "Remove a live program, and keep its apps", client.Live.Delete, "is deleted; its apps stay as they are"))
 	return cmd
 }
 
 func liveProgramActionCommand(c *cli, name, shortHelp string, action func(client.Live, context.Context, string) error, successText string) *cobra.Command {
-	return &cobra.Command{Use: name + " SET", Short: shortHelp, Args: checkArgs(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+	return &cobra.Command{Use: name + " PROJECT", Short: shortHelp, Args: checkArgs(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 		if err := checkName("live "+name, args[0]); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func listLiveProgramsCommand(c *cli) *cobra.Command {
 			return nil
 		}
 
-		t := newTable("SET", "STATE", "APPS", "CHANGED", "WHY")
+		t := newTable("PROJECT", "STATE", "APPS", "CHANGED", "WHY")
 		t.noTruncate = f.isWide()
 		for _, st := range list {
 			state, why := summarizeProgramStatus(st)
@@ -92,7 +92,7 @@ func summarizeProgramStatus(st api.LiveStatus) (state, why string) {
 
 func showLiveProgramCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show SET [DECISION]", Short: "Show a live program, or the view and the output of one decision",
+		Use: "show PROJECT [DECISION]", Short: "Show a live program, or the view and the output of one decision",
 		Long: `Shows what a live program reads, what holds it, and its last decisions.
 With the number of a decision it prints the view and the output of that decision, as
 JSON. "last" is the latest run, even if it has changed nothing.`,
@@ -207,7 +207,7 @@ func printDecisions(c *cli, st api.LiveStatus, afterIndex uint64) {
 func approveProgramChangesCommand(c *cli) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "approve SET", Short: "Apply the output of a live program that waits",
+		Use: "approve PROJECT", Short: "Apply the output of a live program that waits",
 		Long: `Shows the changes that wait for an approval, for a limit or for a count to go down,
 asks, and applies them at once. Data of removed apps is kept for 7 days.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
@@ -242,7 +242,7 @@ asks, and applies them at once. Data of removed apps is kept for 7 days.`,
 
 func replayProgramRunCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "replay SET DECISION [PATH]", Short: "Run a program on the view of a past decision",
+		Use: "replay PROJECT DECISION [PATH]", Short: "Run a program on the view of a past decision",
 		Long: `Runs the stored program, or the one in PATH, on the view of a decision, and shows how
 its output differs from that of the decision. Nothing is changed.
 
@@ -279,7 +279,7 @@ Exit code: 0 the output is the same, 2 it differs, 1 error.`,
 	return cmd
 }
 
-// replayProgramRun reruns a live program on the input of a past run, and returns both runs. The arguments are SET
+// replayProgramRun reruns a live program on the input of a past run, and returns both runs. The arguments are PROJECT
 // DECISION [PATH]. PATH names a local program to run instead of the deployed one.
 func replayProgramRun(ctx context.Context, live client.Live, args []string) (recorded, replayed api.LiveRun, err error) {
 	if recorded, err = live.Run(ctx, args[0], args[1]); err != nil {

@@ -19,14 +19,14 @@ import (
 // last element of the program's path.
 func resolveProgramName(command, set, path string, prune bool) (string, error) {
 	if prune {
-		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", command)
+		return "", usagef("%s: --live needs no --prune: a live program always declares its whole project", command)
 	}
 	if set != "" {
 		return set, checkName(command+": set", set)
 	}
 	abs, err := filepath.Abs(path)
 	if set = strings.ToLower(filepath.Base(abs)); err != nil || syntax.CheckName(set) != nil {
-		return "", usagef("%s: %s is no name for a set; give one with --set NAME", command, textfile.QuoteArgForMessage(filepath.Base(abs)))
+		return "", usagef("%s: %s is no name for a project; give one with --set NAME", command, textfile.QuoteArgForMessage(filepath.Base(abs)))
 	}
 	return set, nil
 }

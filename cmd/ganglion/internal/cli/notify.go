@@ -50,7 +50,8 @@ func notifyCommand(c *cli) *cobra.Command {
 // selectedWebhookNames returns the notify declaration that the arguments name, or all of them if the arguments name none.
 func selectedWebhookNames(ctx context.Context, c *cli, named []string) (names []string, err error) {
 	if len(named) > 0 {
-		return named, checkName("notify test", named[0])
+		name, err := parseNameInProject("notify test", named[0])
+		return []string{name}, err
 	}
 	in, err := c.mesh().Declared(ctx, client.Selection{})
 	if err != nil {

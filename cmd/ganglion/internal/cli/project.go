@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
@@ -69,7 +70,17 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	for _, ch := range change.Response.Changes {
 		removed = append(removed, state.KeyOf(ch.Kind, ch.Name))
 	}
-	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
+	if err := awaitDeleted(ctx, c, project, change, removed, detach, timeout); err != nil {
+		return err
+	}
+
+	secrets, _ := c.mesh().Secrets(ctx) // the project is deleted, also if the list cannot be read
+	for _, x := range secrets {
+		if !x.Until.IsZero() && naming.HasPrefix(project, x.Name) {
+			fmt.Fprintf(c.out, "secret %s: kept until %s, and while a host keeps data of the project\n", x.Name, x.Until.Local().Format(time.DateOnly))
+		}
+	}
+	return nil
 }
 
 // printPublishedPorts prints the addresses at which the published ports of apps answer.

@@ -80,10 +80,10 @@ func TestApplyRefusesADeclarationThatBelongsToAnotherProject(t *testing.T) {
 		const sense = "sense \"load\" {\nfiles = [\"/proc/loadavg\"]\n}"
 		expect(t, m, 0, "", app("db", ""), "apply - --set shop")
 		expect(t, m, 0, "", sense, "apply - --set shop")
-		const refusal = "apply set wiki: app db belongs to the set shop; give it another name, or say --take"
+		const refusal = "apply project wiki: app db belongs to project shop; give it another name, or say --take"
 		expect(t, m, 1, refusal, app("db", ""), "apply - --set wiki")
 		expect(t, m, 1, refusal, app("db", ""), "plan - --set wiki")
-		expect(t, m, 1, "sense load belongs to the set shop", sense, "apply - --set wiki")
+		expect(t, m, 1, "sense load belongs to project shop", sense, "apply - --set wiki")
 		snapshot := filepath.Join(t.TempDir(), "mesh.snap")
 		expect(t, m, 0, "", "", "snapshot save "+snapshot)
 		expect(t, m, 1, refusal, app("db", ""), "plan - --set wiki --from "+snapshot)
@@ -92,7 +92,7 @@ func TestApplyRefusesADeclarationThatBelongsToAnotherProject(t *testing.T) {
 		wantApps(t, m, "shop/db wiki/web")
 		expect(t, m, 0, "", app("db", ""), "apply - --set wiki --take")
 		wantApps(t, m, "wiki/db wiki/web")
-		expect(t, m, exitUsage, `app db of the same set has the service name "db" too`, app("other", "db"), "apply - --set wiki")
+		expect(t, m, exitUsage, `app db of the same project has the service name "db" too`, app("other", "db"), "apply - --set wiki")
 		expect(t, m, 0, "", app("other", "db"), "apply - --set wiki --prune --accept other-project")
 	})
 }

@@ -106,8 +106,8 @@ func reflexShowCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show NAME", Short: "Show a reflex and its state for each target on this host",
 		Long: `Shows the declaration, and for each target on this host the state of the
-rule, the values that it reads and why it does not act. NAME is that of a reflex
-or APP/NAME. No leader is needed.`,
+rule, the values that it reads and why it does not act. NAME is that of a reflex,
+APP/NAME or PROJECT/NAME. No leader is needed.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
@@ -304,7 +304,8 @@ suppressed actions with their reasons, and incidents that have ended.`,
 // deleteDeclaration deletes a named object other than an app, such as a backup target. It asks for confirmation first. The
 // callback makes the API request.
 func deleteDeclaration(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
-	if err := checkName("delete "+kind, name); err != nil {
+	name, err := parseNameInProject("delete "+kind, name)
+	if err != nil {
 		return err
 	}
 	if err := c.confirm(yes, "delete "+kind+"/"+name, fmt.Sprintf("Remove the %s %s from all hosts?", kind, name)); err != nil {

@@ -94,6 +94,8 @@ func parseReflexSelector(ctx context.Context, c *cli, args []string, targetFlag 
 	}
 	if t.Scope == reflexes.ScopeApp || t.Scope == reflexes.ScopeCopy {
 		t.Name, err = c.expandServiceName(ctx, "reflex", t.Name)
+	} else if t.Scope == reflexes.ScopeSense {
+		t.Name, err = parseNameInProject("reflex", t.Name)
 	}
 	selector.On = t.String()
 	return selector, err

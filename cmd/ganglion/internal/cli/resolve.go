@@ -9,6 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // This file resolves the arguments that name apps. A name is looked up as an app, then as a project, then as a service
@@ -151,9 +153,31 @@ func (c *cli) expandServiceName(ctx context.Context, operation, typed string) (s
 	return t.String(), err
 }
 
-// expandReflexName turns PROJECT/SERVICE/NAME into APP/NAME. Other reflex names stay as they are.
+// parseNameInProject returns the mesh's name for NAME or PROJECT/NAME, as a secret, a rule, a sense or a notify block has it.
+// The project need not exist.
+func parseNameInProject(operation, typed string) (string, error) {
+	project, name, qualified := strings.Cut(typed, "/")
+	switch err := syntax.CheckQualifiedName(typed); {
+	case !qualified:
+		return typed, checkName(operation, typed)
+	case err != nil:
+		return "", usagef("%s: %v", operation, err)
+	case project == "":
+		return name, nil
+	}
+	return naming.MeshName(project, name), nil
+}
+
+// expandReflexName turns PROJECT/SERVICE/NAME into APP/NAME, and PROJECT/NAME into the name of the project's rule. Other
+// reflex names stay as they are.
 func (c *cli) expandReflexName(ctx context.Context, typed string) (string, error) {
 	i := max(strings.LastIndex(typed, "/"), 0)
+	if strings.Count(typed, "/") == 1 {
+		sets, _ := c.mesh().Local().Sets(ctx) // without an answer, the name counts as APP/NAME
+		if s, _ := lookUpAppOrProject(sets.Apps, "reflex", typed[:i], true); s.project != "" {
+			return parseNameInProject("reflex", typed)
+		}
+	}
 	app, err := c.expandServiceName(ctx, "reflex", typed[:i])
 	return app + typed[i:], err
 }

@@ -15,13 +15,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 func secretCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "secret", Short: "Set, list and delete the secrets of apps", Args: cobra.ArbitraryArgs,
 		Long: `The mesh stores secrets encrypted, and gives each to the copies of the apps that
-declare it. No command prints a value.`,
+declare it. No command prints a value. PROJECT/NAME stands for the secret PROJECT-NAME,
+which the files of that project call NAME.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -65,13 +67,17 @@ func (s *secretCmd) addSharedFlagsAndRun(cmd *cobra.Command, prepare func(ctx co
 	}
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("secret "+cmd.Name(), args[0]); err != nil {
+		name, err := parseNameInProject("secret "+cmd.Name(), args[0])
+		if err != nil {
 			return err
 		}
-		if err := prepare(cmd.Context(), args[0]); err != nil {
+		if project, _, _ := strings.Cut(args[0], "/"); syntax.CheckName(project) == nil && strings.HasPrefix(name, project+"-") {
+			s.req.Project = project
+		}
+		if err := prepare(cmd.Context(), name); err != nil {
 			return err
 		}
-		return s.run(cmd.Context(), args[0])
+		return s.run(cmd.Context(), name)
 	}
 	return cmd
 }
@@ -131,7 +137,12 @@ certificate and its key with secret set --no-rollout, and then name both here.`,
 	}
 	var timeout time.Duration
 	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait for the rollout without progress")
-	cmd.RunE = func(cmd *cobra.Command, names []string) error {
+	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
+		for i, typed := range names {
+			if names[i], err = parseNameInProject("secret rollout", typed); err != nil {
+				return err
+			}
+		}
 		change, err := c.mesh().RollOutSecrets(cmd.Context(), names...)
 		if err != nil {
 			return err
@@ -233,7 +244,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			return nil
 		}
 
-		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER", "SET")
+		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER", "PROJECT")
 		for _, x := range list {
 			version := fmt.Sprintf("v%d", x.Version)
 			if x.Lost {
@@ -245,7 +256,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			}
 			set := x.OfSet
 			if !x.Until.IsZero() {
-				set += " (kept until " + x.Until.Local().Format(time.DateOnly) + ")"
+				set = strings.TrimSpace(set + " (kept until " + x.Until.Local().Format(time.DateOnly) + ")")
 			}
 			t.addRow(x.Name, version, ageText(x.Set, time.Now()), orDash(secretUsersText(x)), strings.Join(earlier, " "), set)
 		}
@@ -289,8 +300,8 @@ func deleteSecretCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a secret that no app uses", Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		name := args[0]
-		if err := checkName("secret delete", name); err != nil {
+		name, err := parseNameInProject("secret delete", args[0])
+		if err != nil {
 			return err
 		}
 

@@ -92,7 +92,8 @@ func (s *showCmd) resolveArg(ctx context.Context, name string) (string, error) {
 	}
 	for _, kind := range []string{"host/", "reflex/", "sense/", "backup_target/", "notify/", "ingress/"} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
-			return name, checkName("show", rest)
+			rest, err := parseNameInProject("show", rest)
+			return kind + rest, err
 		}
 	}
 	found, err := s.cli.resolveName(ctx, "show", name, s.version == "")

@@ -2,14 +2,13 @@ package cli
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
 // sourceFlags are the flags that control how the declarations in a command's PATH argument are read.
@@ -22,7 +21,7 @@ type sourceFlags struct {
 func (s *sourceFlags) addTo(cmd *cobra.Command) {
 	f, p := cmd.Flags(), &s.Project
 	f.StringArrayVarP(&s.files, "file", "f", nil, "a Compose file, in place of PATH; later ones are merged into it (repeatable)")
-	f.StringVarP(&p.Name, "project-name", "p", "", "name of the Compose project (default: as Compose chooses it)")
+	f.StringVarP(&p.Name, "project-name", "p", "", "the project, whose name is the prefix of its apps, secrets and rules (Compose has a default)")
 	f.StringSliceVar(&p.Profiles, "profile", nil, "turn on the services of this Compose profile (repeatable)")
 	f.StringArrayVar(&p.EnvFiles, "env-file", nil, "read the variables of a Compose project from this file, in place of .env (repeatable)")
 	f.StringSliceVar(&p.Accept, "accept", nil, "go on despite these kinds of risks, or Compose keys that cannot be honoured: NAME,NAME; all is all keys")
@@ -32,11 +31,15 @@ func (s *sourceFlags) addTo(cmd *cobra.Command) {
 func (s *sourceFlags) addApplyFlags(cmd *cobra.Command) {
 	s.addTo(cmd)
 	f := cmd.Flags()
-	f.StringVar(&s.Set, "set", "", "name of the set that the declarations belong to; it also names a Compose project")
-	f.BoolVar(&s.Take, "take", false, "agree to replace declarations of another set, and to move them to this one")
+	s.addSetFlag(cmd)
+	f.BoolVar(&s.Take, "take", false, "agree to replace declarations of another project, and to move them to this one")
 	f.StringSliceVar(&s.Pull, "pull", nil, "ask the registry only for the images of these services or apps: NAME,NAME; or always, missing or never for all")
 	s.addCopyDataFlag(cmd)
 	f.BoolVar(&s.Project.Convert, "convert", false, "take over the apps of a Compose project in the form of release 0.2; names and volumes stay")
+}
+
+func (s *sourceFlags) addSetFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.Set, "set", "", "the project, as with -p, but the names in HCL and Go get no prefix")
 }
 
 func (s *sourceFlags) addCopyDataFlag(cmd *cobra.Command) {
@@ -75,23 +78,23 @@ func (s *sourceFlags) firstPath(operation string, words []string) (string, error
 func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 	p := s.Project
 	if s.Take || p.CopyData || p.Name != "" || p.Convert || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0 {
-		return usagef("%s: --live takes one PATH, and neither --take nor the flags of Compose projects", operation)
+		return usagef("%s: --live takes one PATH, and neither --take nor the flags of Compose projects; name its project with --set", operation)
 	}
 	return nil
 }
 
-// checkProjectName validates the name of a set like checkName, but also allows the underscores of a Compose project.
+// checkProjectName validates the name of a project like checkName, but also allows the underscores of Compose.
 func checkProjectName(operation, name string) error {
-	if len(name) <= state.MaxID && strings.Contains(name, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(name) {
+	if syntax.CheckProject(name) == nil {
 		return nil
 	}
 	return checkName(operation, name)
 }
 
-// checkPrune rejects --prune unless --set or a Compose project says which group of apps to prune.
+// checkPrune rejects --prune unless the declarations belong to a project.
 func checkPrune(operation string, d client.Declaration) error {
 	if d.Prune && d.Set == "" {
-		return usagef("%s: --prune needs --set NAME: it removes what an earlier apply of that set declared", operation)
+		return usagef("%s: --prune needs --set NAME or -p NAME: it removes what an earlier apply of that project declared", operation)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func flagAlternativeHint(cmd *cobra.Command, flag string, words []string) string
 	case flag == "earlier" && (command == "compose" || command == "convert"):
 		return "the Compose form of release 0.2 is gone; leave the flag out, or print a deployed app with ganglion show APP"
 	case flag == "new" && (command == "apply" || command == "plan"):
-		return "leave it out; a project takes no app outside its set without --convert"
+		return "leave it out; a project takes no app from outside without --convert"
 	case flag == "replicas" || flag == "count":
 		return "use ganglion scale APP N, or set count in the file"
 	case flag == "all" && slices.Contains([]string{"stop", "start", "restart", "delete", "logs"}, command):

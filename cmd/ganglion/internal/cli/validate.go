@@ -21,6 +21,7 @@ agent and no registry is asked. Use ganglion plan to check whether hosts have ro
 		RunE: func(cmd *cobra.Command, args []string) error { return runValidate(cmd.Context(), c, &source, args) },
 	}
 	source.addTo(cmd)
+	source.addSetFlag(cmd)
 	source.addCopyDataFlag(cmd)
 	return cmd
 }
