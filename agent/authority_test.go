@@ -153,6 +153,8 @@ var endpoints = []struct {
 	{"POST /v1/apps/{app}/backup", "/v1/apps/none/backup", nil, anyMember},
 	{"POST /v1/apps/{app}/scale", "/v1/apps/none/scale", api.ScaleRequest{}, anyMember},
 	{"GET /v1/intents", "", nil, anyMember},
+	{"GET /v1/sets/{set}/releases", "/v1/sets/none/releases", nil, anyMember},
+	{"GET /v1/sets/{set}/releases/{number}", "/v1/sets/none/releases/1", nil, anyMember},
 	{"POST /v1/sets/{set}/rollback", "/v1/sets/none/rollback", api.SetRollbackRequest{}, anyMember},
 	{"POST /v1/sets/{set}/move", "/v1/sets/none/move", api.SetMoveRequest{Host: "h2"}, anyMember},
 	{"POST /v1/sets/{set}/recover", "/v1/sets/none/recover", api.SetRecoverRequest{Host: "h2"}, anyMember},

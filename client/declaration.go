@@ -30,6 +30,8 @@ type Declaration struct {
 	// Prefixed says that the names have the prefix of the project Set. Load sets it for ProjectOptions.Name and for Compose,
 	// unless the mesh still has a voter of release 0.6.
 	Prefixed bool
+	// Note describes the release in one line. The default is the commit of the git checkout at Path.
+	Note string
 	// Accept lists the kinds of risks that do not refuse the apply. Preview.Risks lists the risks, and so does RisksOf for the
 	// error of a refused apply.
 	Accept []api.RiskKind

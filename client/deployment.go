@@ -192,6 +192,9 @@ func (dep *Deployment) commitAndCopyData(ctx context.Context) (*Change[api.Apply
 	if err == nil {
 		err = dep.acceptPrune(ctx)
 	}
+	if err == nil {
+		req.Note, err = dep.releaseNote(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -85,9 +85,9 @@ func postToSet[R any](ctx context.Context, c *Client, set, verb string, req any)
 	return &SetChange[R]{Response: resp}, nil
 }
 
-// RollbackSet undoes the last apply of a set, with the values of secrets that came with it. If one app or secret cannot go
-// back, none does. Wait also fails if a service was pruned since, or if an app of the set is down afterwards. Do not call
-// Wait on the result of a dry run.
+// RollbackSet returns a project to an earlier release, with the values of secrets that came with it. If one app or secret
+// cannot go back, none does. Wait also fails if a service was pruned since, or if an app of the project is down afterwards.
+// Do not call Wait on the result of a dry run.
 func (c *Client) RollbackSet(ctx context.Context, set string, req api.SetRollbackRequest) (*SetChange[api.SetRollbackResponse], error) {
 	change, err := sendAccepting(req.Accept, func(accept []api.RiskKind) (*SetChange[api.SetRollbackResponse], error) {
 		req.Accept = accept

@@ -31,6 +31,7 @@ func Catalogue() []Kind {
 		reflex, leader     = "reflex/*/*", "leader/*"
 		intent, freeze     = "intent/*", "freeze/*"
 		mesh, user         = "mesh/*", "user/*/*"
+		release            = "release/*"
 	)
 	return []Kind{
 		newCatalogueEntry[HostJoined](host), newCatalogueEntry[HostSuspect](host), newCatalogueEntry[HostFailed](host),
@@ -55,6 +56,7 @@ func Catalogue() []Kind {
 
 		newCatalogueEntry[RolloutStarted](rollout), newCatalogueEntry[RolloutProgressed](rollout), newCatalogueEntry[RolloutDone](rollout),
 		newCatalogueEntry[RolloutFailed](rollout), newCatalogueEntry[RolloutRolledback](rollout), newCatalogueEntry[RolloutHeld](rollout),
+		newCatalogueEntry[ReleaseStarted](release), newCatalogueEntry[ReleaseEnded](release),
 
 		newCatalogueEntry[ReflexFired](reflex), newCatalogueEntry[ReflexObserved](reflex), newCatalogueEntry[ReflexSuppressed](reflex),
 		newCatalogueEntry[ReflexCleared](reflex), newCatalogueEntry[ReflexStaged](reflex), newCatalogueEntry[ReflexReverted](reflex),

@@ -93,7 +93,7 @@ func TestEventReferenceMatchesTheEventTypes(t *testing.T) {
 
 // named writes the stars of a subject form as the names they stand for.
 func named(form, sep string) string {
-	names := map[string][]string{"host": {"<host>"}, "app": {"<app>", "<n>"}, "rollout": {"<app>"}, "reflex": {"<rule>", "<host>"},
+	names := map[string][]string{"host": {"<host>"}, "app": {"<app>", "<n>"}, "rollout": {"<app>"}, "release": {"<project>"}, "reflex": {"<rule>", "<host>"},
 		"leader": {"<host>"}, "intent": {"<name>"}, "freeze": {"<host>"}, "mesh": {"<setting>"}, "user": {"<name>", "<host>"}}
 	area, _, _ := strings.Cut(form, "/")
 	return area + sep + strings.Join(names[area], sep)

@@ -63,6 +63,9 @@ func (RolloutFailed) EventType() string     { return "rollout.failed" }
 func (RolloutRolledback) EventType() string { return "rollout.rolledback" }
 func (RolloutHeld) EventType() string       { return "rollout.held" }
 
+func (ReleaseStarted) EventType() string { return "release.started" }
+func (ReleaseEnded) EventType() string   { return "release.ended" }
+
 func (ReflexFired) EventType() string      { return "reflex.fired" }
 func (ReflexObserved) EventType() string   { return "reflex.observed" }
 func (ReflexSuppressed) EventType() string { return "reflex.suppressed" }

@@ -15,6 +15,8 @@ const (
 	RiskBackupEnds      RiskKind = "backup-ends"
 	RiskShorterKeep     RiskKind = "shorter-keep"
 	RiskPlainLink       RiskKind = "plain-link"
+	RiskMigration       RiskKind = "migration"
+	RiskOldSecret       RiskKind = "old-secret"
 
 	RiskSecretRollout RiskKind = "secret-rollout"
 	RiskBackupSetup   RiskKind = "backup-setup"
@@ -61,6 +63,8 @@ var riskRules = []RiskRule{
 		Kind: RiskPlainLink, Refuses: true, list: func(r *ApplyResponse) *[]string { return &r.LinkWarnings },
 		Summary: "A kernel lacks WireGuard, so traffic of the apps between hosts would not be encrypted. Accepting it sets `link=vxlan`.",
 	},
+	{Kind: RiskMigration, Refuses: true, Summary: "`rollback PROJECT --to` would go back over a change of a one-shot job, which may have migrated data."},
+	{Kind: RiskOldSecret, Refuses: true, Summary: "A rollback needs the value that a secret had before the last release, or one that is no longer stored."},
 
 	{Kind: RiskSecretRollout, Summary: "An app with data gets the value that an earlier command has stored for its secret."},
 	{Kind: RiskBackupSetup, list: backupWarningsOf, Summary: "A backup needs a step outside the mesh, such as saving its password, or cannot be proved."},

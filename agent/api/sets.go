@@ -45,14 +45,21 @@ type SetApp struct {
 type SetRollbackRequest struct {
 	RollbackRequest      // applies to each app; To must be empty
 	DryRun          bool `json:"dry_run,omitempty"` // only check the rollback, and describe it
+	// Release is the number of the release to return to. The default is the last good one before the present release.
+	Release int `json:"release,omitempty"`
 }
 
-// SetRollbackResponse describes the rollback of a set's last apply. Apps and Secrets are empty if nothing is left to undo.
+// SetRollbackResponse describes the rollback of a project. Apps and Secrets are empty if nothing is left to undo.
 type SetRollbackResponse struct {
 	Apps    []AppRollback  `json:"apps"`              // each app is listed before the apps that it needs
 	Secrets map[string]int `json:"secrets,omitempty"` // the version of the value to which each secret returns
-	Kept    []KeptVersion  `json:"kept,omitempty"`    // the apps of that apply that do not go back
+	Kept    []KeptVersion  `json:"kept,omitempty"`    // the apps that differ from that release, and do not go back
 	Pruned  []string       `json:"pruned,omitempty"`  // the services that were pruned since, and do not return
+	Risks   []Risk         `json:"risks,omitempty"`   // the accepted risks of the project as a whole; each app has its own too
+	// RollbackTo is the release to which the project returns, and Release the number of the rollback itself. Both are 0 for a
+	// project without releases. Release is also 0 if nothing has changed.
+	RollbackTo int `json:"rollback_to,omitempty"`
+	Release    int `json:"release,omitempty"`
 }
 
 // AppRollback is the rollback of one app of a set.
@@ -73,7 +80,7 @@ type KeptReason string
 // The reasons of a KeptVersion.
 const (
 	KeptOneShot     KeptReason = "once"         // a rollback would run the job again
-	KeptNoEarlier   KeptReason = "no_earlier"   // no earlier version was proved
+	KeptNoEarlier   KeptReason = "no_earlier"   // the app is newer than that release
 	KeptOnlyVolumes KeptReason = "only_volumes" // the earlier version only kept a volume for other services
 )
 
@@ -85,7 +92,7 @@ func (k KeptVersion) String() string {
 	case KeptOnlyVolumes:
 		return k.App + " keeps its version: before, it only kept a volume for other services"
 	case KeptNoEarlier:
-		return k.App + " keeps its version: it has no earlier one that was proved"
+		return k.App + " keeps its version: it was added after that release"
 	}
 	return k.App + " keeps its version"
 }

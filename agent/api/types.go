@@ -269,6 +269,8 @@ type ApplyResponse struct {
 	Revision uint64            `json:"revision"`
 	Changes  []intent.Change   `json:"changes"`
 	Versions map[string]string `json:"versions"` // the version that each app in the request is now rolling out
+	// Release is the number of the release that the apply has begun in the project Set, or 0.
+	Release int `json:"release,omitempty"`
 	// Warnings are lint findings about the declared reflexes.
 	Warnings []reflexes.Finding `json:"warnings,omitempty"`
 	// Staged lists the reflex rules that will be rolled out gradually, starting on one host. Stage is how long they must run

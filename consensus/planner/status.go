@@ -62,6 +62,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 		a.addRollbackRefusal(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
+		st.Release = s.Project(a.Set).Latest().Release
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), state.MissingDependencyWarnings(s, a.Spec)
 		a.addWorkersToStatus(st)

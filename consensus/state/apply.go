@@ -130,6 +130,11 @@ func (t *txn) applyCommand(before *State, c Command, events []OutboxEvent) ([]Ou
 		facts := eventBuilder{before: before, state: t.state, tx: t}
 		facts.recordEvents(c)
 		facts.storeCausingEventRefs()
+	}
+	if r := (releaseEditor{before, t.state, t}).update(c); r != nil {
+		return nil, r
+	}
+	if t.changed {
 		events = t.events
 	}
 
@@ -360,6 +365,6 @@ func (d *commandDispatcher) dispatch(c Command) *topology.Rejected {
 	case c.SetLevel != nil:
 		return d.settings.raiseMeshLevel(*c.SetLevel)
 	default:
-		return nil // only the Heartbeat command is left, and it changes nothing
+		return nil // a Heartbeat changes nothing, and releaseEditor handles a Release
 	}
 }

@@ -22,7 +22,7 @@ func (c Command) FitsInBatch() bool {
 		return false
 	}
 	return c.SetRunning != nil || c.RestartApp != nil || c.Rollback != nil || c.DeleteApp != nil || c.Dismiss != nil || c.Backup != nil ||
-		c.PutSecret != nil && len(c.PutSecret.Apps) == 0
+		c.Release != nil || c.PutSecret != nil && len(c.PutSecret.Apps) == 0
 }
 
 // steps returns the commands that c applies: those of its batch, or c itself.
@@ -57,4 +57,10 @@ func (b Batch) withComputedFields(s *State) Batch {
 func (s *State) HasAccepted(requestID string) bool {
 	_, ok := s.requests.Get([]byte(requestID))
 	return ok
+}
+
+// AcceptedAt returns the log index of the command with this request id, if HasAccepted knows it.
+func (s *State) AcceptedAt(requestID string) (index uint64, ok bool) {
+	record, ok := s.requests.Get([]byte(requestID))
+	return record.Index, ok
 }

@@ -79,6 +79,7 @@ type Command struct {
 	RuleStop         *RecordRuleStop        `json:"record_rule_stop,omitempty"`
 	PeerHandled      *MarkPeerHandled       `json:"mark_peer_handled,omitempty"`
 	Batch            *Batch                 `json:"batch,omitempty"`
+	Release          *BeginRelease          `json:"begin_release,omitempty"`
 	StageRestore     *Restore               `json:"stage_restore,omitempty"` // stores a part of a large restore; see State.RestoreCommands
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
@@ -148,6 +149,9 @@ type PutIntents struct {
 	Exposes bool `json:"exposes,omitempty"`
 
 	Live *LiveStep `json:"live,omitempty"` // set if a live program made this change, not a user
+
+	// Release is set if the command is to become a release, provided that it changes something.
+	Release *BeginRelease `json:"release,omitempty"`
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

@@ -6,9 +6,10 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// MaxDeclaredBytes is the limit of a mesh's declarations, as JSON and with all stored versions of its apps. It keeps the mesh
+// MaxDeclaredBytes is the limit of a mesh's declarations, as JSON and with all stored versions and releases. It keeps the mesh
 // small enough for one request to restore it.
 const MaxDeclaredBytes = 256 << 20
 
@@ -29,6 +30,9 @@ func (s *State) declaredBytes() int {
 	for e := range s.AppEntries() {
 		e.size.once.Do(func() { e.size.bytes = jsonSize(e.Spec, e.Versions) })
 		total += e.size.bytes
+	}
+	for p := range radix.Values(s.projects) {
+		total += p.bytes()
 	}
 	return total
 }

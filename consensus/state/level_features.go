@@ -79,6 +79,9 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "unit.restarts_10m", form: formOfVariable("unit.restarts_10m")},
 	{Level: WriterLevel, Name: "the action mute", form: formOf(intent.Reflex.Mutes)},
 	{Level: WriterLevel, Name: "unit of a sense", Fields: []string{"intent.Sense.Unit"}},
+	{Level: WriterLevel, Name: "the releases of a project", Fields: []string{
+		"state.Command.Release", "state.PutIntents.Release", "state.OutboxEvent.Release", "state.Restore.Projects", "state.stateSnapshot.Projects",
+	}},
 	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }

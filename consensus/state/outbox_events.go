@@ -56,6 +56,7 @@ type OutboxEvent struct {
 
 	Maintenance *MaintenanceEvent `json:"maintenance,omitempty"`
 	Certificate *CertificateEvent `json:"certificate,omitempty"`
+	Release     *ReleaseEvent     `json:"release,omitempty"`
 	// Missed counts the events up to this log index that were dropped unpublished because the queue was full.
 	Missed uint64 `json:"missed,omitempty"`
 }
@@ -82,7 +83,7 @@ type SettingChange struct {
 func (e OutboxEvent) countSetFields() (n int) {
 	for _, set := range []bool{
 		e.Removed != nil, e.Setting != nil, e.Staged != nil, e.Intent != nil, e.Host != nil,
-		e.Copy != nil, e.Rollout != nil, e.Run != nil, e.Maintenance != nil, e.Certificate != nil,
+		e.Copy != nil, e.Rollout != nil, e.Run != nil, e.Maintenance != nil, e.Certificate != nil, e.Release != nil,
 	} {
 		if set {
 			n++

@@ -42,6 +42,7 @@ type Restore struct {
 	Notifies      []Notify       `json:"notifies,omitempty"`
 	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
 	FormerMeshes  []FormerMesh   `json:"former_meshes,omitempty"`
+	Projects      []Project      `json:"projects,omitempty"`
 
 	Part RestorePart `json:"part,omitzero"` // set by the leader if the restore takes several log entries
 }
@@ -52,7 +53,7 @@ func (s *State) ToRestoreCommand() Restore {
 		MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.appsToRestore(), Placements: s.Placements(),
 		Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.RuleRollouts(), Secrets: s.secrets.All(),
 		Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
-		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom(),
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom(), Projects: s.projectsToRestore(),
 	}
 }
 

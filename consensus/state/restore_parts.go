@@ -66,6 +66,7 @@ func (r Restore) split(partBytes int) (parts []Restore, rest Restore) {
 	moveToParts(&r, partFor, func(r *Restore) *[]Stage { return &r.Stages })
 	moveToParts(&r, partFor, func(r *Restore) *[]Secret { return &r.Secrets })
 	moveToParts(&r, partFor, func(r *Restore) *[]HostBlock { return &r.HostBlocks })
+	moveToParts(&r, partFor, func(r *Restore) *[]Project { return &r.Projects })
 	for _, key := range slices.Sorted(maps.Keys(r.Differs)) {
 		part := partFor(Differs{key: r.Differs[key]})
 		if part.Differs == nil {
@@ -89,12 +90,12 @@ func moveToParts[T any](from *Restore, partFor func(any) *Restore, list func(*Re
 func (r Restore) joinedWith(parts []Restore) Restore {
 	whole := r
 	whole.Apps, whole.Placements, whole.Reflexes, whole.Senses, whole.Stages, whole.Secrets, whole.HostBlocks = nil, nil, nil, nil, nil, nil, nil
-	whole.Differs = Differs{}
+	whole.Projects, whole.Differs = nil, Differs{}
 	for _, p := range append(slices.Clip(parts), r) {
 		whole.Apps, whole.Placements = append(whole.Apps, p.Apps...), append(whole.Placements, p.Placements...)
 		whole.Reflexes, whole.Senses = append(whole.Reflexes, p.Reflexes...), append(whole.Senses, p.Senses...)
 		whole.Stages, whole.Secrets = append(whole.Stages, p.Stages...), append(whole.Secrets, p.Secrets...)
-		whole.HostBlocks = append(whole.HostBlocks, p.HostBlocks...)
+		whole.HostBlocks, whole.Projects = append(whole.HostBlocks, p.HostBlocks...), append(whole.Projects, p.Projects...)
 		maps.Copy(whole.Differs, p.Differs)
 	}
 	return whole

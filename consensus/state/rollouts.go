@@ -29,6 +29,16 @@ type Applied struct {
 // maxPruned bounds Applied.Pruned.
 const maxPruned = 16
 
+// LastApplied returns the newest entry of the app's history that does not come from a rollback, or the zero entry.
+func (a App) LastApplied() Applied {
+	for _, h := range slices.Backward(a.History) {
+		if !h.Back {
+			return h
+		}
+	}
+	return Applied{}
+}
+
 // NewVersionNotYetStable reports whether the app has been changed to a new version that has not rolled out successfully yet. It is false
 // for a first deployment, which has no stable version to fall back to.
 func (a App) NewVersionNotYetStable() bool {

@@ -115,7 +115,8 @@ func (ed *rolloutEditor) rollback(c Rollback) *topology.Rejected {
 	if target == "" {
 		target = e.DefaultRollbackVersion()
 	}
-	switch _, kept := e.Versions[target]; {
+	app := ed.state.WithReleasedVersion(e.App, target)
+	switch _, kept := app.Versions[target]; {
 	case target == "":
 		return reject(topology.RejectConflict, "roll back app %s: it has no earlier version that was proved; see its history", c.App)
 	case target == e.Version && e.Rollout.Back && e.Rollout.Outcome == "":
@@ -126,7 +127,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *topology.Rejected {
 		return reject(topology.RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, target)
 	}
 
-	next, target, r := ed.state.secrets.resolveRollbackVersion(e.App, target, c.As)
+	next, target, r := ed.state.secrets.resolveRollbackVersion(app, target, c.As)
 	if r != nil {
 		return r
 	}

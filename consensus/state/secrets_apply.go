@@ -284,7 +284,7 @@ func (secrets Secrets) versionInUse(a App, name string) int {
 // version with the present values. This function computes that version's name and stores it in the command.
 func withRollbackVersionName(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
-	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.DefaultRollbackVersion())); replaced {
+	if spec, replaced := s.secrets.replaceRetiredValues(s.WithReleasedVersion(a, c.To), cmp.Or(c.To, a.DefaultRollbackVersion())); replaced {
 		c.As = s.VersionOf(spec)
 	}
 	return c

@@ -83,6 +83,8 @@ type stateSnapshot struct {
 	OneOffs []OneOff `json:"one_offs,omitempty"`
 
 	StagedRestore stagedRestore `json:"staged_restore,omitempty"`
+
+	Projects []Project `json:"projects,omitempty"`
 }
 
 type hostSnapshot struct {
@@ -139,7 +141,7 @@ func (s *State) toSerializedForm() stateSnapshot {
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastAssignedSubnet, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.hostBeingConfigured, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
-		FormerMeshes: s.formerMeshes, StagedRestore: s.stagedRestore,
+		FormerMeshes: s.formerMeshes, StagedRestore: s.stagedRestore, Projects: s.projectsToRestore(),
 		Requests: make(map[string]idempotencyRecord, s.requests.Len()),
 	}
 
@@ -264,6 +266,12 @@ func (ss stateSnapshot) buildState() (*State, error) {
 			return nil, r
 		}
 		s.programs = insert(s.programs, p.Set, &p)
+	}
+	for _, p := range ss.Projects {
+		if err := p.check(); err != nil {
+			return nil, err
+		}
+		s.projects = insert(s.projects, p.Name, &p)
 	}
 	for _, t := range ss.BackupTargets {
 		s.targets = insert(s.targets, t.Spec.Name, &t)

@@ -57,6 +57,8 @@ type State struct {
 	reflexes radix.Tree[*Reflex] // reflexes declared outside of apps, keyed by name
 	senses   radix.Tree[*Sense]  // by name
 
+	projects radix.Tree[*Project] // by name
+
 	programs radix.Tree[*Program]      // live programs, keyed by name
 	targets  radix.Tree[*BackupTarget] // by name
 

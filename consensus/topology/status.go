@@ -45,6 +45,8 @@ type AppStatus struct {
 	// within that set, if it declares one.
 	Set         string `json:"set,omitempty"`
 	ServiceName string `json:"service_name,omitempty"`
+	// Release is the present release of the app's project.
+	Release Release `json:"release,omitzero"`
 	// AwaitsData is set while the app is stopped until apply --copy-data has copied its files.
 	AwaitsData bool `json:"awaits_data,omitempty"`
 

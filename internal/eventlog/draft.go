@@ -79,6 +79,9 @@ func AppSubject(app, n string) string { return "app/" + app + "/" + n }
 // RolloutSubject is the subject of rollout.* events.
 func RolloutSubject(app string) string { return "rollout/" + app }
 
+// ReleaseSubject is the subject of release.* events.
+func ReleaseSubject(project string) string { return "release/" + project }
+
 // ReflexSubject is the subject of reflex.* events: a rule on a host.
 func ReflexSubject(rule, host string) string { return "reflex/" + rule + "/" + host }
 

@@ -38,6 +38,9 @@ func (ctl *Control) admitApply(ctx context.Context, tx *transaction, st *state.S
 	}
 	req.Intents = state.SecretsOf(st).PinCurrentVersions(state.DisambiguateCronDays(req.Intents))
 	admitted, err := ctl.admitNew(ctx, tx, st, req)
+	if err == nil {
+		admitted.put.Release, err = admitRelease(st, req)
+	}
 	admitted.put.Intents = admitted.put.WithSecretVersionsPinned(st) // to the values that the request brings
 	return admitted, err
 }
@@ -97,6 +100,9 @@ func (ctl *Control) commitAdmitted(
 	// Do a dry run to see whether a commit is needed. An empty diff is not enough: applying the same spec can move an app to
 	// another project, or retry a halted rollout.
 	if _, res := st.Apply(st.Revision()+1, cmd); res.Err == nil && !res.Changed {
+		if index, repeated := st.AcceptedAt(tx.caller.RequestID); repeated {
+			resp.Release = releaseBegunAt(st, req.Set, index)
+		}
 		return resp, nil
 	} else if res.Err == nil { // otherwise the commit reports the error, which no accepted risk would cure
 		resp.Parted = planner.VolumesDetachedByApply(st, intents)
@@ -117,7 +123,7 @@ func (ctl *Control) commitAdmitted(
 	if err != nil {
 		return api.ApplyResponse{}, err
 	}
-	resp.Revision, resp.Data = res.Revision, removed
+	resp.Revision, resp.Data, resp.Release = res.Revision, removed, releaseBegunAt(tx.latest(), req.Set, res.Revision)
 	addStagedRules(tx.latest(), res.Revision, &resp)
 	resp.AddRisks(newlyBrokenDependencies(st, tx.latest())...)
 	return resp, nil

@@ -62,6 +62,7 @@ func (ctl *Control) rollback(ctx context.Context, tx *transaction, req Named[api
 
 	name := req.Name
 	before, _ := st.App(name) // the commit below refuses an unknown app
+	before = st.WithReleasedVersion(before, req.Body.To)
 	out := api.RollbackResponse{From: before.Version}
 	out.Revision, out.Changes, out.Versions = st.Revision(), []intent.Change{}, map[string]string{name: before.Version}
 	if req.Body.To == "" {

@@ -38,6 +38,9 @@ var (
 	MoveSet     = newOp(rights.WriteAny, (*Control).moveSet)
 	RecoverSet  = newOp(rights.WriteAny, (*Control).recoverSet)
 
+	ListReleases = newOp(rights.ReadAny, (*Control).listReleases)
+	GetRelease   = newOp(rights.ReadAny, (*Control).getRelease)
+
 	ListKeptData        = newOp(rights.ReadAny, (*Control).listKeptData)
 	DeleteKeptData      = newOp(rights.WriteMesh, (*Control).deleteKeptData)
 	DeleteLocalKeptData = newOp(rights.AsAgent, (*Control).deleteLocalKeptData)

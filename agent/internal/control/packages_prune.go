@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 )
 
@@ -52,6 +53,25 @@ func (ctl *Control) pruneLocalPackages(ctx context.Context, _ *transaction, req 
 	return out, nil
 }
 
+// missingPackagesFinder returns a function that lists the packages of a version which no host has. That function asks the
+// other hosts at most once, and only if this host lacks a package.
+func (ctl *Control) missingPackagesFinder(ctx context.Context) func(intent.App) []string {
+	onHosts := sync.OnceValue(func() map[string]bool {
+		digests := map[string]bool{}
+		for _, list := range ctl.packagesByHost(ctx) {
+			for _, l := range list {
+				digests[l.Digest] = digests[l.Digest] || l.Size > 0
+			}
+		}
+		return digests
+	})
+	return func(app intent.App) []string {
+		return slices.DeleteFunc(state.DigestsOf(app), func(d string) bool {
+			return ctl.cfg.Artifacts.Has(artifact.Digest(d)) || d == app.Run.Digest && strings.HasPrefix(app.Run.Artifact, "https://") || onHosts()[d]
+		})
+	}
+}
+
 // checkRollbackPackages refuses a rollback to an earlier version if one of that version's packages is on no host.
 func (ctl *Control) checkRollbackPackages(ctx context.Context, app state.App, version string) error {
 	run := app.Versions[version].Run
@@ -59,18 +79,7 @@ func (ctl *Control) checkRollbackPackages(ctx context.Context, app state.App, ve
 		return nil
 	}
 
-	missing := slices.DeleteFunc(state.DigestsOf(app.Versions[version]), func(d string) bool {
-		return ctl.cfg.Artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
-	})
-	if len(missing) == 0 {
-		return nil
-	}
-
-	for _, list := range ctl.packagesByHost(ctx) {
-		for _, l := range list {
-			missing = slices.DeleteFunc(missing, func(d string) bool { return d == l.Digest && l.Size > 0 })
-		}
-	}
+	missing := ctl.missingPackagesFinder(ctx)(app.Versions[version])
 	if len(missing) == 0 {
 		return nil
 	}

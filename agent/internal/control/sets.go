@@ -115,7 +115,7 @@ func readSet(ctx context.Context, tx *transaction, verb, set string) (*state.Sta
 	if err != nil {
 		return nil, nil, err
 	}
-	apps := slices.DeleteFunc(st.Apps(), func(a state.App) bool { return a.Set != set })
+	apps := st.AppsOfProject(set)
 	coversAny := func(has topology.Rights) bool {
 		return slices.ContainsFunc(apps, func(a state.App) bool { return has.Covers(a.Spec.Name) })
 	}

@@ -1,10 +1,11 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -15,34 +16,56 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/lending"
 )
 
-// rollbackSet undoes the last apply that changed the version of an app of a set, with the values of secrets that came with
-// it. If one app or secret cannot go back, none does.
-func (ctl *Control) rollbackSet(ctx context.Context, tx *transaction, req Named[api.SetRollbackRequest]) (resp api.SetRollbackResponse, _ error) {
-	set := req.Name
+// rollbackSet returns the apps of a project, and the secrets that came with its applies, to an earlier release. If one app or
+// secret cannot go back, none does.
+func (ctl *Control) rollbackSet(ctx context.Context, tx *transaction, req Named[api.SetRollbackRequest]) (none api.SetRollbackResponse, _ error) {
+	set, body := req.Name, req.Body
 	st, apps, err := readSet(ctx, tx, "rollback", set)
-	if err != nil {
-		return resp, err
+	if err = cmp.Or(err, api.CheckAccept(body.Accept)); err != nil {
+		return none, err
 	}
-	if req.Body.To != "" {
-		return resp, api.Errorf(api.CodeInvalid, `rollback %s: "to" is a version of one app; roll back that app`, set)
+	if body.To != "" {
+		return none, api.Errorf(api.CodeInvalid, `rollback %s: "to" is a version of one app; name a release in "release", or roll back that app`, set)
 	}
-	last := findLastApply(st, apps)
-	if err := tx.caller.CheckCoversApply(set, last.apps); err != nil {
-		return resp, err
-	}
-	if err := last.checkReversible(set); err != nil {
-		return resp, err
+	if index, ok := st.AcceptedAt(tx.caller.RequestID); ok {
+		return describeCommittedRollback(st, set, apps, index), nil
 	}
 
-	// An automatic rollback does not revert secrets, so the apps that it has taken back count too.
-	resp.Secrets = earlierSecretVersions(st, set, slices.Concat(last.updated, last.rolledBack))
-	resp.Kept, resp.Pruned, resp.Apps = last.kept, last.pruned, []api.AppRollback{}
-	for _, app := range slices.Concat(state.DependencyWaves(specsOf(last.updated))...) {
-		resp.Apps = append(resp.Apps, api.AppRollback{App: app})
+	plan := projectRollback{state: st, name: set, project: st.Project(set)}
+	if plan.target, err = findRollbackTarget(st, set, apps, body.Release); err != nil {
+		return none, err
+	}
+	plan.sortApps(apps)
+	if err := cmp.Or(tx.caller.CheckCoversApply(set, plan.differing), plan.checkReversible()); err != nil {
+		return none, err
 	}
 
+	resp := api.SetRollbackResponse{Apps: []api.AppRollback{}, Kept: plan.kept, Pruned: plan.prunedApps(tx.caller.Rights()), RollbackTo: plan.target.Number}
+	resp.Secrets, resp.Risks = plan.earlierSecrets()
+	if len(plan.updated)+len(resp.Secrets) == 0 {
+		resp.Risks = nil
+		return resp, nil
+	}
+	if body.Release == 0 { // the rollback of the last release only warns of its migration
+		body.Accept = append(slices.Clip(body.Accept), api.RiskMigration)
+	}
+	resp.Risks = api.Accepting(append(resp.Risks, plan.migrationRisks()...), body.Accept, false)
+
+	// The rights for the whole project are checked above.
+	if err := runSteps(ctx, tx, st, "", ctl.rollbackSteps(ctx, plan, body.RollbackRequest, &resp), body.DryRun); err != nil {
+		return none, err
+	}
+	resp.Apps = slices.DeleteFunc(resp.Apps, func(a api.AppRollback) bool { return a.From == "" })
+	if latest := tx.latest().Project(set).Latest(); latest.Number != plan.project.Latest().Number && latest.RollbackTo == plan.target.Number {
+		resp.Release = latest.Number
+	}
+	return resp, nil
+}
+
+// rollbackSteps returns the steps that carry out a rollback. They fill in resp.Apps, and leave From empty for an app that
+// turns out to have its version already.
+func (ctl *Control) rollbackSteps(ctx context.Context, plan projectRollback, req api.RollbackRequest, resp *api.SetRollbackResponse) (steps []step) {
 	// The secrets go first, because an app goes back only to a value that is current or in use.
-	var steps []step
 	for _, name := range slices.Sorted(maps.Keys(resp.Secrets)) {
 		body := api.SecretRollbackRequest{To: resp.Secrets[name]}
 		steps = append(steps, setStep(api.BatchRollbackSecret, name, func(tx *transaction) (*uint64, error) {
@@ -50,158 +73,189 @@ func (ctl *Control) rollbackSet(ctx context.Context, tx *transaction, req Named[
 			return &answer.Revision, err
 		}))
 	}
+
 	// An app that is refused for risks does not end the steps, so that one refusal names the risks of all apps.
-	var refused api.Error
+	refused := api.Error{Risks: slices.Clone(resp.Risks)}
+	for _, app := range slices.Concat(state.DependencyWaves(plan.updated)...) {
+		resp.Apps = append(resp.Apps, api.AppRollback{App: app})
+	}
 	for i := range resp.Apps {
-		app := &resp.Apps[i]
+		app, body := &resp.Apps[i], req
+		body.To = plan.target.Apps[app.App].Version
 		steps = append(steps, setStep(api.BatchRollback, app.App, func(tx *transaction) (*uint64, error) {
-			answer, err := callInBatch(ctx, ctl, tx, string(api.BatchRollback), Rollback, Named[api.RollbackRequest]{app.App, req.Body.RollbackRequest}, nil)
+			if !tx.latest().RollbackChangesVersion(app.App, body.To) {
+				return &app.Revision, nil
+			}
+			answer, err := callInBatch(ctx, ctl, tx, string(api.BatchRollback), Rollback, Named[api.RollbackRequest]{app.App, body}, nil)
 			if e, ok := errors.AsType[*api.Error](err); ok && len(e.Risks) > 0 {
 				refused.Risks, refused.Parted, err = append(refused.Risks, e.Risks...), append(refused.Parted, e.Parted...), nil
-			}
-			if err == nil && i == len(resp.Apps)-1 {
-				err = refusal("rollback "+set, refused.Risks, refused.Parted)
 			}
 			app.RollbackResponse = *answer
 			return &app.Revision, err
 		}))
 	}
-	if err := runSteps(ctx, tx, st, set, steps, req.Body.DryRun); err != nil {
-		return api.SetRollbackResponse{}, err
-	}
-	resp.Apps = append(resp.Apps, rollbacksOfEarlierAttempt(st, tx.caller.RequestID, last.rolledBack)...)
-	return resp, nil
+
+	return append(steps, setStep("release", plan.name, func(tx *transaction) (*uint64, error) {
+		err := refusal("rollback "+plan.name, refused.Risks, refused.Parted)
+		if err == nil && plan.target.Number != 0 && len(tx.draft.commands) > 0 {
+			release := state.BeginRelease{Project: plan.name, Note: plan.target.Note, RollbackTo: plan.target.Number}
+			_, err = tx.commit(ctx, state.Command{Release: &release})
+		}
+		return new(uint64), err
+	}))
 }
 
-// rollbacksOfEarlierAttempt describes the rollbacks that a repeated request has committed before its answer was lost.
-func rollbacksOfEarlierAttempt(st *state.State, requestID string, rolledBack []state.App) (list []api.AppRollback) {
-	for _, app := range rolledBack {
-		name, entry := app.Spec.Name, app.History[len(app.History)-1]
-		if entry.Back && (st.HasAccepted(requestID) || st.HasAccepted(stepRequestID(requestID, setStepKey(api.BatchRollback, name)))) {
-			done := api.ApplyResponse{Revision: entry.Index, Changes: []intent.Change{}, Versions: map[string]string{name: app.Version}}
-			list = append(list, api.AppRollback{App: name, RollbackResponse: api.RollbackResponse{ApplyResponse: done, From: app.Version}})
+// describeCommittedRollback answers a repeated request, whose first attempt was committed at the given log index.
+func describeCommittedRollback(st *state.State, set string, apps []state.App, index uint64) api.SetRollbackResponse {
+	release, _ := st.Project(set).Release(releaseBegunAt(st, set, index))
+	resp := api.SetRollbackResponse{Apps: []api.AppRollback{}, Release: release.Number, RollbackTo: release.RollbackTo}
+	for _, app := range apps {
+		if i := slices.IndexFunc(app.History, func(h state.Applied) bool { return h.Index == index }); i >= 0 {
+			name, version := app.Spec.Name, app.History[i].Version
+			done := api.ApplyResponse{Revision: index, Changes: []intent.Change{}, Versions: map[string]string{name: version}}
+			resp.Apps = append(resp.Apps, api.AppRollback{App: name, RollbackResponse: api.RollbackResponse{ApplyResponse: done, From: version}})
 		}
 	}
-	return list
+	return resp
 }
 
-func specsOf(apps []state.App) (specs []intent.App) {
-	for _, app := range apps {
-		specs = append(specs, app.Spec)
+// findRollbackTarget returns the release with the given number. For 0 it returns the last good release before the last one
+// that updated an app. After a rollback it returns the same target again, so that a repeated command goes no further back.
+func findRollbackTarget(st *state.State, set string, apps []state.App, number int) (state.Release, error) {
+	p := st.Project(set)
+	last := p.LastUpdate()
+	switch {
+	case number != 0:
+		return findRelease(p, set, number)
+	case last < 0:
+		return versionsBeforeLastApply(st, apps), nil
+	case last == 0:
+		return p.Releases[0], nil
+	case p.Releases[last].RollbackTo != 0:
+		return findRelease(p, set, p.Releases[last].RollbackTo)
 	}
-	return specs
-}
-
-// lastApply describes the last apply that changed a version in a set. It groups the apps of that apply by how a rollback must
-// treat them.
-type lastApply struct {
-	apps       []state.App
-	isFirst    bool        // no app has a version from an earlier apply
-	updated    []state.App // apps that can go back
-	rolledBack []state.App // apps that have gone back already
-	kept       []api.KeptVersion
-	added      []string // Compose services that have no earlier version to return to
-	retired    []string // removed services that remain as stubs, because other apps mount their volumes
-	pruned     []string // services removed by that apply or a later one, and not declared again
-}
-
-func findLastApply(st *state.State, apps []state.App) (last lastApply) {
-	oldest, newest := uint64(math.MaxUint64), uint64(0)
-	for _, app := range apps {
-		if entry, ok := lastAppliedEntry(app); ok {
-			oldest, newest = min(oldest, app.History[0].Index), max(newest, entry.Index)
+	for _, r := range slices.Backward(p.Releases[:last]) {
+		if r.Outcome == topology.ReleaseDone {
+			return r, nil
 		}
 	}
-	last.isFirst = oldest == newest
+	return state.Release{}, api.Errorf(api.CodeRejected, "rollback %s: no earlier release has succeeded; choose one with --to (ganglion history %[1]s)", set)
+}
 
+// versionsBeforeLastApply stands in for a release if none has updated an app yet, as in a mesh just upgraded from 0.6. The
+// apps that still have their versions from the newest apply return to their previous ones.
+func versionsBeforeLastApply(st *state.State, apps []state.App) state.Release {
+	var newest uint64
 	for _, app := range apps {
-		if entry, ok := lastAppliedEntry(app); ok && entry.Index == newest {
-			last.add(app, entry.Version, versionBefore(st, app, entry.Version))
-			last.pruned = append(last.pruned, entry.Pruned...)
-		}
+		newest = max(newest, app.LastApplied().Index)
 	}
-	slices.Sort(last.pruned)
-	last.pruned = slices.DeleteFunc(slices.Compact(last.pruned), func(name string) bool {
-		return slices.ContainsFunc(apps, func(app state.App) bool { return app.Spec.Name == name })
+	return st.ReleaseOf(apps, func(app state.App) string {
+		if entry := app.LastApplied(); entry.Index == newest && entry.Version == app.Version {
+			return cmp.Or(st.RollbackVersion(app), app.Version)
+		}
+		return app.Version
 	})
-	return last
 }
 
-// lastAppliedEntry returns the newest entry of an app's history that does not come from a rollback.
-func lastAppliedEntry(app state.App) (state.Applied, bool) {
-	for _, entry := range slices.Backward(app.History) {
-		if !entry.Back {
-			return entry, true
+// projectRollback compares a project with the release to which it is to return.
+type projectRollback struct {
+	state   *state.State
+	name    string
+	project state.Project
+	target  state.Release
+
+	differing []state.App  // the apps that have another version in the target, or none
+	updated   []intent.App // those of them that go back
+	kept      []api.KeptVersion
+	added     []string // services that have no version to return to
+	retired   []string // removed services that remain as stubs, because other apps mount their volumes
+}
+
+func (p *projectRollback) sortApps(apps []state.App) {
+	for _, app := range apps {
+		name := app.Spec.Name
+		released, existed := p.target.Apps[name]
+		if released.Version == app.Version {
+			continue
+		}
+		p.differing = append(p.differing, app)
+
+		earlier, _ := p.state.DeclarationIn(p.project, p.target, name)
+		switch {
+		case lending.ExistsOnlyForVolumes(app.Spec):
+			p.retired = append(p.retired, name)
+		case app.Spec.Once:
+			p.kept = append(p.kept, api.KeptVersion{App: name, Why: api.KeptOneShot})
+		case !existed:
+			p.kept = append(p.kept, api.KeptVersion{App: name, Why: api.KeptNoEarlier})
+			if app.Spec.Service != "" {
+				p.added = append(p.added, name)
+			}
+		case lending.ExistsOnlyForVolumes(earlier):
+			p.kept, p.added = append(p.kept, api.KeptVersion{App: name, Why: api.KeptOnlyVolumes}), append(p.added, name)
+		default:
+			p.updated = append(p.updated, app.Spec)
 		}
 	}
-	return state.Applied{}, false
 }
 
-// versionBefore returns the version that worked before the applied one, or "".
-func versionBefore(st *state.State, app state.App, applied string) string {
-	if app.Version == applied && app.Spec.Kind() == intent.KindSchedule {
-		return st.RollbackVersion(app)
-	}
-	for _, entry := range slices.Backward(app.History) {
-		if entry.Outcome == topology.OutcomeDone && entry.Version != applied {
-			return entry.Version
-		}
-	}
-	return ""
-}
-
-// add puts an app of the apply into the list that says how a rollback must treat it.
-func (a *lastApply) add(app state.App, applied, before string) {
-	name := app.Spec.Name
-	a.apps = append(a.apps, app)
+// checkReversible returns an error if the rollback would have to add or remove a service in order to have any effect.
+func (p *projectRollback) checkReversible() error {
 	switch {
-	case lending.ExistsOnlyForVolumes(app.Spec):
-		a.retired = append(a.retired, name)
-	case app.Version != applied:
-		a.rolledBack = append(a.rolledBack, app)
-	case app.Spec.Once:
-		a.kept = append(a.kept, api.KeptVersion{App: name, Why: api.KeptOneShot})
-	case before == "":
-		a.kept = append(a.kept, api.KeptVersion{App: name, Why: api.KeptNoEarlier})
-		if app.Spec.Service != "" {
-			a.added = append(a.added, name)
-		}
-	case lending.ExistsOnlyForVolumes(app.Versions[before]):
-		a.kept, a.added = append(a.kept, api.KeptVersion{App: name, Why: api.KeptOnlyVolumes}), append(a.added, name)
-	default:
-		a.updated = append(a.updated, app)
-	}
-}
-
-// checkReversible returns an error if a rollback cannot undo the apply, because it would have to add or remove a service.
-func (a *lastApply) checkReversible(set string) error {
-	switch {
-	case len(a.retired) > 0:
-		return api.Errorf(api.CodeRejected, "rollback %s: all apps stay as they are, because the last apply removed the service of %s; apply the earlier files",
-			set, strings.Join(a.retired, ", "))
-	case len(a.added) > 0 && len(a.updated)+len(a.rolledBack) == 0 && !a.isFirst:
+	case len(p.retired) > 0:
+		return api.Errorf(api.CodeRejected, "rollback %s: all apps stay as they are, because a later apply removed the service of %s; apply the earlier files",
+			p.name, strings.Join(p.retired, ", "))
+	case len(p.added) > 0 && len(p.updated) == 0 && p.project.Latest().Outcome != topology.ReleaseFailed && p.project.Latest().RollbackTo == 0:
 		return api.Errorf(api.CodeRejected, "rollback %s: all apps stay as they are, because the last apply added %s and updated no other service; "+
-			"apply the earlier files with --prune", set, strings.Join(a.added, ", "))
+			"apply the earlier files with --prune", p.name, strings.Join(p.added, ", "))
 	}
 	return nil
 }
 
-// earlierSecretVersions returns the version that each secret of a set had before the last apply of these apps. It leaves out
-// the secrets that did not change with that apply, or have changed again since.
-func earlierSecretVersions(st *state.State, set string, apps []state.App) map[string]int {
-	versions := map[string]int{}
-	for _, app := range apps {
-		newest := app.History[len(app.History)-1]
-		if newest.Back {
-			continue
-		}
-		for name, was := range app.Versions[versionBefore(st, app, newest.Version)].Secrets { // order does not matter
-			secret, exists := state.SecretsOf(st).Get(name)
-			if exists && secret.Owner() == set && was.Version != 0 && was.Version != secret.Current &&
-				app.Versions[newest.Version].Secrets[name].Version == secret.Current {
-				versions[name] = was.Version
-			}
+// prunedApps returns the services of the target that the project no longer has, as far as the rights cover them.
+func (p *projectRollback) prunedApps(rights topology.Rights) (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(p.target.Apps)) {
+		earlier, _ := p.state.DeclarationIn(p.project, p.target, name)
+		if app, _ := p.state.App(name); app.Set != p.name && earlier.Service != "" && !earlier.Once && rights.Covers(name) {
+			names = append(names, name)
 		}
 	}
-	return versions
+	return names
+}
+
+// earlierSecrets returns the version to which each secret returns, and the risks of that. Only the values that came with an
+// apply go back. A value that a user has set by hand stays.
+func (p *projectRollback) earlierSecrets() (versions map[string]int, risks []api.Risk) {
+	recent := p.target.Secrets // the values from just before the last release, or later ones
+	if last := p.project.LastUpdate(); last > 0 && p.target.Number < p.project.Releases[last-1].Number {
+		recent = p.project.Releases[last-1].Secrets
+	}
+
+	versions = map[string]int{}
+	for _, ref := range p.target.Secrets {
+		secret, _ := state.SecretsOf(p.state).Get(ref.Name)
+		if secret.Owner() != p.name || secret.Current == ref.Version {
+			continue
+		}
+		if value, ok := secret.Value(ref.Version); !ok || value.ID != ref.ID {
+			risks = append(risks, api.NewRisks(api.RiskOldSecret, "", fmt.Sprintf(
+				"secret %s keeps its present value, because the mesh no longer stores its value v%d", ref.Name, ref.Version))...)
+			continue
+		}
+		if versions[ref.Name] = ref.Version; !slices.Contains(recent, ref) {
+			risks = append(risks, api.NewRisks(api.RiskOldSecret, "", fmt.Sprintf(
+				"secret %s returns to its value v%d from before the last release, which may be revoked or known to others", ref.Name, ref.Version))...)
+		}
+	}
+	return versions, risks
+}
+
+func (p *projectRollback) migrationRisks() (risks []api.Risk) {
+	for _, kept := range p.kept {
+		if kept.Why == api.KeptOneShot {
+			risks = append(risks, api.NewRisks(api.RiskMigration, kept.App,
+				"job "+kept.App+" has changed since that release, and may have migrated data that the earlier versions cannot read")...)
+		}
+	}
+	return risks
 }

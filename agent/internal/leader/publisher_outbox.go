@@ -80,6 +80,8 @@ func (t *publisher) eventFor(entry state.OutboxEvent, state *state.State) (subje
 		return copySubject(entry.Copy.Key()), placementChangeEvent(*entry.Copy)
 	case entry.Rollout != nil:
 		return eventlog.RolloutSubject(entry.Rollout.App), t.rolloutEvent(entry, state)
+	case entry.Release != nil:
+		return eventlog.ReleaseSubject(entry.Release.Project), releaseEvent(*entry.Release, entry.By)
 	case entry.Run != nil:
 		return copySubject(topology.CopyKey{App: entry.Run.App}), t.jobRunEvent(*entry.Run)
 	case entry.Host != nil:
@@ -93,6 +95,13 @@ func (t *publisher) eventFor(entry state.OutboxEvent, state *state.State) (subje
 	}
 	proved, unproved := mesh.VerifiedRemovalSteps(*entry.Removed)
 	return eventlog.HostSubject(entry.Removed.Name), events.HostRemoved{By: entry.By, ID: entry.Removed.ID, Proved: proved, Unproved: unproved}
+}
+
+func releaseEvent(r state.ReleaseEvent, by string) events.Payload {
+	if r.Outcome == topology.ReleaseUnderWay {
+		return events.ReleaseStarted{Number: r.Number, Note: r.Note, RollbackTo: r.RollbackTo, Apps: r.Apps, By: by}
+	}
+	return events.ReleaseEnded{Number: r.Number, Note: r.Note, Outcome: string(r.Outcome), Reason: r.Reason, Apps: r.Apps}
 }
 
 func certificateEvent(f state.CertificateEvent) events.Payload {

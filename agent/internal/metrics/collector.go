@@ -58,6 +58,7 @@ const (
 	appState
 	appLevel
 	appRollout
+	release
 	liveHeld
 	trouble
 )
@@ -129,6 +130,7 @@ var families = [...]struct {
 	trouble:    {"ganglion_trouble", gauge, []string{"kind", "level", "app", "subject"}, "1 for each trouble of the mesh."},
 	liveHeld:   {"ganglion_live_held", gauge, []string{"set"}, "1 if the live program of the set has a trouble."},
 	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
+	release:    {"ganglion_release", gauge, []string{"project", "outcome", "note"}, "Number of the present release of the project."},
 }
 
 // collector turns a Snapshot into metrics at each scrape. It keeps no series between scrapes, so those of a deleted app
@@ -269,7 +271,12 @@ func collectMesh(emit emitFunc, m *MeshSnapshot) {
 		emit(liveHeld, boolToFloat(held), set)
 	}
 
+	released := map[string]bool{}
 	for _, a := range m.Apps {
+		if r := a.Release; r.Number != 0 && !released[a.Set] {
+			released[a.Set] = true
+			emit(release, float64(r.Number), a.Set, string(r.Outcome), r.Note)
+		}
 		emit(appWanted, float64(a.Want), a.App)
 		emit(appReady, float64(a.Ready), a.App)
 		emit(appState, 1, a.App, string(a.State))

@@ -24,7 +24,7 @@ func (c Caller) CheckCoversProject(st *state.State, req api.BatchRequest) error 
 	return nil
 }
 
-// CheckCoversApply refuses the rollback of a project's apply, unless the caller's token covers all apps of that apply.
+// CheckCoversApply refuses the rollback of a project, unless the caller's token covers all apps that it concerns.
 func (c Caller) CheckCoversApply(project string, apps []state.App) error {
 	if slices.ContainsFunc(apps, func(a state.App) bool { return !c.Rights().Covers(a.Spec.Name) }) {
 		return c.projectOutOfScope(api.BatchRollback, project)

@@ -125,6 +125,14 @@ func copiesAndBody[Body any](in control.Input) (control.OnCopies[Body], error) {
 	return control.OnCopies[Body]{AppCopies: on, Body: b}, cmp.Or(badCopy, badBody)
 }
 
+func releaseQuery(in control.Input) (control.ReleaseQuery, error) {
+	number, err := strconv.Atoi(in.Param("number"))
+	if err != nil {
+		return control.ReleaseQuery{}, api.Errorf(api.CodeInvalid, "read release: want its number, as ganglion history PROJECT lists it")
+	}
+	return control.ReleaseQuery{Project: in.Param("set"), Number: number}, nil
+}
+
 func appAction(in control.Input) (control.AppAction, error) {
 	on, err := appCopies(in)
 	return control.AppAction{AppCopies: on, Verb: in.Param("verb")}, err

@@ -40,6 +40,8 @@ func (s *Server) addAppRoutes() {
 	s.HandleFunc("POST /v1/apps/{app}/scale", s.atLeader(control.Scale.Bind(nameAndBody)))
 	s.HandleFunc("POST /v1/apps/{app}/{verb}", s.atLeader(control.ActOnApp.Bind(appAction)))
 
+	s.HandleFunc("GET /v1/sets/{set}/releases", s.atLeader(control.ListReleases.Bind(pathName)))
+	s.HandleFunc("GET /v1/sets/{set}/releases/{number}", s.atLeader(control.GetRelease.Bind(releaseQuery)))
 	s.HandleFunc("POST /v1/sets/{set}/rollback", s.atLeader(control.RollbackSet.Bind(nameAndOptionalBody)))
 	s.HandleFunc("POST /v1/sets/{set}/move", s.atLeader(control.MoveSet.Bind(nameAndBody)))
 	s.HandleFunc("POST /v1/sets/{set}/recover", s.atLeader(control.RecoverSet.Bind(nameAndBody)))

@@ -66,6 +66,8 @@ var phrases = map[string]string{
 	"rollout.failed":      "Version ${version} of ${it} failed",
 	"rollout.rolledback":  "${it} was rolled back from version ${version} to ${to}",
 	"rollout.held":        "Version ${version} of ${it} is held",
+	"release.started":     "Release ${number} of ${it} began",
+	"release.ended":       "Release ${number} of ${it} ended as ${outcome}",
 	"reflex.fired":        "Reflex ${rule} ran ${action} on ${here}: ${result}",
 	"reflex.observed":     "Reflex ${rule} would have run ${action} on ${here}",
 	"reflex.suppressed":   "Reflex ${rule} could not run ${action} on ${here}",

@@ -34,6 +34,7 @@ var allowedFields = map[string]string{
 
 	"state.App":             "Version Set Stable",
 	"topology.AppStatus":    "App Kind Version State FailedCopy WhyCopy AwaitedJob Ahead Needs OneHost Set ServiceName",
+	"topology.Release":      "Outcome",
 	"state.Applied":         "Version By Outcome",
 	"state.BackupOrder":     "Volumes",
 	"topology.CopyData":     "Copy Host OlderHost",
@@ -104,6 +105,8 @@ var allowedFields = map[string]string{
 	"events.ReflexReverted":    "Rule App",
 	"events.ReflexStaged":      "Rule App Stage Hosts",
 	"events.ReflexSuppressed":  "Rule App Target",
+	"events.ReleaseEnded":      "Outcome Apps",
+	"events.ReleaseStarted":    "Apps By",
 	"events.RolloutDone":       "Version",
 	"events.RolloutFailed":     "Version",
 	"events.RolloutHeld":       "Version",

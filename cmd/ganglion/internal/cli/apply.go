@@ -38,6 +38,7 @@ type applyCmd struct {
 
 	requireRegistry bool
 	keptData        bool
+	note            string
 	risks           riskPrompt
 }
 
@@ -89,6 +90,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	a.source.addApplyFlags(cmd)
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "remove the declarations of the project that PATH no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the project; the default of --set is the name of PATH")
+	cmd.Flags().StringVar(&a.note, "note", "", "one line that describes the release of the project (default: the git commit of PATH)")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.keptData, "kept-data", false, "start a new app from the data that a host keeps of a deleted app of its name")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
@@ -120,7 +122,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	a.cli.pushLog, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.isJSON()
 	a.source.Project.Prune = a.prune
 	d, err := a.cli.mesh().LoadWith(ctx, path, a.source.LoadOptions)
-	d.Prune, d.PartVolumes, d.Detach, d.Timeout = a.prune, a.yes, a.detach, a.timeout
+	d.Prune, d.PartVolumes, d.Detach, d.Timeout, d.Note = a.prune, a.yes, a.detach, a.timeout, a.note
 	if err = cmp.Or(err, checkPrune("apply", d)); err != nil {
 		return err
 	}
@@ -145,6 +147,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	}
 	if err := a.printCommittedChanges(ctx, dep.Intents(), change.Response); err != nil {
 		return err
+	}
+	if n := change.Response.Release; n != 0 && !a.format.isJSON() {
+		fmt.Fprintf(a.cli.out, "this is release %d of %s\n", n, d.Set)
 	}
 
 	if err := a.startStoppedApps(ctx, change.Response); err != nil || a.detach {

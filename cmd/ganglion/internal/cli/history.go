@@ -10,15 +10,20 @@ import (
 )
 
 func historyCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "history APP", Short: "Show the last 10 versions of an app and their outcomes", Args: checkArgs(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{
+		Use: "history APP | PROJECT", Short: "Show the last 10 versions of an app, or the last 100 releases of a project", Args: checkArgs(cobra.ExactArgs(1)),
+	}
 	f := formatFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		app, err := c.findApp(cmd.Context(), "history", args[0])
-		if err != nil {
+		s, err := c.selectApps(cmd.Context(), "history", args[0])
+		if err = s.requireWholeApp("history", args[0], err); err != nil {
 			return err
 		}
-		list, err := c.mesh().History(cmd.Context(), app)
+		if s.project != "" {
+			return showReleases(cmd.Context(), c, s.project, f)
+		}
+		list, err := c.mesh().History(cmd.Context(), s.app)
 		if err != nil {
 			return err
 		}

@@ -38,18 +38,20 @@ the volumes with a path. count, place, update and the like stay as they were las
 A version that failed and was rolled back by the mesh is gone already: then nothing
 is changed, unless --to names an earlier one.
 
-For a project, it takes back each app that got its version from the last apply that
-changed any, and the secrets whose values came with that apply. One-shot jobs and new
-apps stay, and are named. It exits with 1 if an app of the project is down afterwards,
-if a service was pruned since, or if that apply only added or replaced services.
-If one app or secret cannot go back, none does.
+A project returns to the last good release before the present one, or with --to to
+another release of its history. Its apps and scheduled jobs get the versions of that
+release, and the secrets that came with an apply get its values. If one cannot go
+back, none does. One-shot jobs and newer apps stay, and are named. It exits with 1 if
+an app of the project is down afterwards, if a service was pruned since, or if the
+later releases only added or replaced services.
 
 A rollback that changes a secret of an app with data, or ends a backup, is refused.
+So is one that needs an old secret, or that goes back over a migration with --to.
 A terminal is asked; a script gets exit 1 and the --accept KIND to add.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
-	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP")
+	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP, or a release of ganglion history PROJECT")
 	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "do not ask, and agree to a version that lacks a volume with files, or has it at another path")
 	b.risks.addFlag(cmd)
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
@@ -64,15 +66,18 @@ A terminal is asked; a script gets exit 1 and the --accept KIND to add.`,
 		if err = s.requireWholeApp("rollback", args[0], err); err != nil {
 			return err
 		}
+		release := parseReleaseNumber(b.req.To)
 		switch {
 		case s.project == "":
 			return b.run(cmd.Context(), s.app)
+		case release != 0:
+			b.req.To = ""
 		case len(s.apps) == 1 && b.req.To != "":
 			return b.run(cmd.Context(), s.apps[0])
 		case b.req.To != "":
-			return usagef("rollback %s: --to takes a version of one app; name it, as in %[1]s/SERVICE", s.project)
+			return usagef("rollback %s: --to takes the number of a release (ganglion history %[1]s); for a version, name its app, as in %[1]s/SERVICE", s.project)
 		}
-		return b.rollBackProject(cmd.Context(), s.project)
+		return b.rollBackProject(cmd.Context(), s.project, release)
 	}
 	return cmd
 }
@@ -106,12 +111,12 @@ func (c *rollbackCmd) run(ctx context.Context, app string) error {
 	return nil
 }
 
-// rollBackProject rolls back the last apply of a project.
-func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error {
+// rollBackProject returns a project to a release, or for 0 to the last good one.
+func (c *rollbackCmd) rollBackProject(ctx context.Context, project string, release int) error {
 	var change *client.SetChange[api.SetRollbackResponse]
 	err := c.risks.send(c.req.PartVolumes, func(accept []api.RiskKind) (err error) {
 		c.req.Accept = accept
-		change, err = c.cli.mesh().RollbackSet(ctx, project, api.SetRollbackRequest{RollbackRequest: c.req})
+		change, err = c.cli.mesh().RollbackSet(ctx, project, api.SetRollbackRequest{RollbackRequest: c.req, Release: release})
 		return err
 	})
 	if code := api.CodeOf(err); len(client.RisksOf(err)) == 0 && slices.Contains([]api.Code{api.CodeRejected, api.CodeDenied, api.CodeNotFound}, code) {
@@ -121,11 +126,15 @@ func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error
 	}
 
 	resp := change.Response
+	c.risks.printUnasked(resp.Risks)
+	if resp.Release != 0 {
+		fmt.Fprintf(c.cli.out, "%s returns to release %d; this is release %d\n", project, resp.RollbackTo, resp.Release)
+	}
 	for _, kept := range resp.Kept {
 		printNotes(c.cli, []string{kept.String()})
 	}
 	if len(resp.Apps)+len(resp.Secrets) == 0 {
-		fmt.Fprintf(c.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
+		fmt.Fprintf(c.cli.out, "nothing to roll back: no app of %s has another version to return to (ganglion history %[1]s)\n", project)
 	}
 	for _, name := range slices.Sorted(maps.Keys(resp.Secrets)) {
 		fmt.Fprintf(c.cli.out, "secret %s goes back to its value v%d\n", name, resp.Secrets[name])

@@ -103,11 +103,11 @@ func (s *showCmd) resolveArg(ctx context.Context, name string) (string, error) {
 
 func diffCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "diff APP [VERSION [VERSION]] | PATH", Short: "Show the differences between two versions of an app",
+		Use: "diff APP [VERSION [VERSION]] | PROJECT [N [N]] | PATH", Short: "Compare two versions of an app, or two releases of a project",
 		Long: `Compares two versions of an app, in the format of apply. One VERSION is compared
 with the present version. With none, the previous version is compared with the
 present one. ganglion history APP lists the versions; the latest declaration of
-each is used.
+each is used. For a project, it compares the apps of two releases in the same way.
 
 A PATH, recognised by a dot or a slash in it, is compared with the mesh: the same as
 ganglion plan PATH.
@@ -118,23 +118,20 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if _, err := os.Stat(args[0]); err != nil && strings.Count(args[0], "/") == 1 && !strings.Contains(args[0], ".") {
+		isProject := len(args) > 1 && strings.HasSuffix(args[0], "/") && !strings.Contains(args[0], ".") // as in "diff shop/ 3"
+		if _, err := os.Stat(args[0]); err != nil && !isProject && strings.Count(args[0], "/") == 1 && !strings.Contains(args[0], ".") {
 			if app, err := c.findApp(cmd.Context(), "diff", args[0]); err == nil { // the argument is PROJECT/SERVICE, not a file path
 				args[0] = app
 			}
 		}
-		if strings.ContainsAny(args[0], "./") || args[0] == "-" {
+		if strings.ContainsAny(args[0], "./") && !isProject || args[0] == "-" {
 			if len(args) > 1 {
 				return usagef("diff: %s is a file, and is compared with the mesh alone: ganglion diff %s", args[0], args[0])
 			}
 			return showPlan(cmd.Context(), c, planRequest{onlyCompares: true}, client.LoadOptions{}, args, "", f)
 		}
 
-		app, err := c.findApp(cmd.Context(), "diff", args[0])
-		if err != nil {
-			return err
-		}
-		changes, err := diffVersions(cmd.Context(), c, app, args[1:])
+		changes, err := diffAppOrProject(cmd.Context(), c, args[0], args[1:])
 		if err != nil {
 			return err
 		}
@@ -158,6 +155,21 @@ func printDifference(c *cli, changes []intent.Change, packages ...topology.Packa
 		return
 	}
 	printChanges(c, changes, packages...)
+}
+
+// diffAppOrProject compares versions or releases. A project with one app also takes versions of that app.
+func diffAppOrProject(ctx context.Context, c *cli, name string, args []string) ([]intent.Change, error) {
+	s, err := c.selectApps(ctx, "diff", name)
+	if err = s.requireWholeApp("diff", name, err); err != nil {
+		return nil, err
+	}
+	switch {
+	case s.project == "":
+		return diffVersions(ctx, c, s.app, args)
+	case len(s.apps) == 1 && len(args) > 0 && parseReleaseNumber(args[0]) == 0:
+		return diffVersions(ctx, c, s.apps[0], args)
+	}
+	return diffReleases(ctx, c, s.project, args)
 }
 
 // diffVersions compares two versions of an app. The second defaults to the present

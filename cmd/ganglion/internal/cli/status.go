@@ -145,6 +145,9 @@ func (c *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) 
 		c.printApps(list, verdict)
 	}
 
+	if c.app+c.project != "" && len(list) > 0 {
+		printPresentRelease(c.cli, list[0])
+	}
 	if c.project != "" {
 		printPublishedPorts(c.cli, list, verdict)
 		for _, st := range list {

@@ -180,7 +180,7 @@ func TestRollbackOfAProjectRevertsTheAppsOfItsLastUpdate(t *testing.T) {
 		expect(t, m, 0, "all 4 apps", release("3", "3", true), apply)
 		expect(t, m, 0, ahead+"shop-db, shop-web", "", "rollback shop/worker")
 		runs("[3 3 1]")
-		expect(t, m, 2, "--to takes a version of one app", "", "rollback shop --to abc")
+		expect(t, m, 2, "--to takes the number of a release", "", "rollback shop --to abc")
 		expect(t, m, 0, "shop-db goes back", "", "rollback shop")
 		runs("[1 1 1]")
 	})
