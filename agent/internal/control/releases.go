@@ -54,7 +54,7 @@ func (ctl *Control) listReleases(ctx context.Context, tx *transaction, project s
 			out.Applied = new(time.Unix(r.At, 0).UTC())
 		}
 		for name, released := range r.Apps { // order does not matter
-			if tx.caller.Rights().Covers(name) {
+			if tx.caller.CoversReleasedApp(st, project, name) {
 				spec, _ := st.DeclarationIn(p, r, name)
 				out.Versions[name], out.MissingPackages = released.Version, append(out.MissingPackages, missingPackagesOf(spec)...)
 			}
@@ -91,13 +91,16 @@ func (ctl *Control) getRelease(ctx context.Context, tx *transaction, q ReleaseQu
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(r.Apps)) {
+		if !tx.caller.CoversReleasedApp(st, q.Project, name) {
+			continue
+		}
 		spec, ok := st.DeclarationIn(p, r, name)
 		if !ok {
 			return intent.Intents{}, api.Errorf(api.CodeNotFound, "read release %d of %s: its declarations were too large to keep", q.Number, q.Project)
 		}
 		in.Apps = append(in.Apps, spec)
 	}
-	return tx.caller.VisibleIntents(in).WithExplicitHostNetwork(), nil
+	return in.WithExplicitHostNetwork(), nil
 }
 
 func findRelease(p state.Project, project string, number int) (state.Release, error) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -40,7 +41,7 @@ func (ctl *Control) rollbackSet(ctx context.Context, tx *transaction, req Named[
 		return none, err
 	}
 
-	resp := api.SetRollbackResponse{Apps: []api.AppRollback{}, Kept: plan.kept, Pruned: plan.prunedApps(tx.caller.Rights()), RollbackTo: plan.target.Number}
+	resp := api.SetRollbackResponse{Apps: []api.AppRollback{}, Kept: plan.kept, Pruned: plan.prunedApps(tx.caller), RollbackTo: plan.target.Number}
 	resp.Secrets, resp.Risks = plan.earlierSecrets()
 	if len(plan.updated)+len(resp.Secrets) == 0 {
 		resp.Risks = nil
@@ -212,11 +213,11 @@ func (p *projectRollback) checkReversible() error {
 	return nil
 }
 
-// prunedApps returns the services of the target that the project no longer has, as far as the rights cover them.
-func (p *projectRollback) prunedApps(rights topology.Rights) (names []string) {
+// prunedApps returns the services of the target that the project no longer has, as far as the caller may see them.
+func (p *projectRollback) prunedApps(caller rights.Caller) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(p.target.Apps)) {
 		earlier, _ := p.state.DeclarationIn(p.project, p.target, name)
-		if app, _ := p.state.App(name); app.Set != p.name && earlier.Service != "" && !earlier.Once && rights.Covers(name) {
+		if app, _ := p.state.App(name); app.Set != p.name && earlier.Service != "" && !earlier.Once && caller.CoversReleasedApp(p.state, p.name, name) {
 			names = append(names, name)
 		}
 	}

@@ -119,9 +119,10 @@ func appOfEvent(e events.Event) string {
 
 // MaySeeEvent reports whether a caller with these rights may see an event.
 func MaySeeEvent(rights topology.Rights, e events.Event) bool {
-	if rights.Scoped() && strings.HasPrefix(e.Subject, eventlog.ReleaseSubject("")) {
+	if project, ok := strings.CutPrefix(e.Subject, eventlog.ReleaseSubject("")); ok && rights.Scoped() {
 		var data struct{ Apps []string }
-		return json.Unmarshal(e.Data, &data) == nil && !slices.ContainsFunc(data.Apps, func(app string) bool { return !rights.Covers(app) })
+		return rights.CoversProject(project) ||
+			json.Unmarshal(e.Data, &data) == nil && !slices.ContainsFunc(data.Apps, func(app string) bool { return !rights.Covers(app) })
 	}
 	return !rights.Scoped() || rights.Covers(appOfEvent(e))
 }

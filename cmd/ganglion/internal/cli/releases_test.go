@@ -93,6 +93,9 @@ func TestProjectReturnsToTheThirdOfThirtyReleases(t *testing.T) {
 			}
 		}
 
+		expect(t, m, 0, "", "", "delete shop-report --yes")
+		expectAs(t, pipeline, exitChanges, "shop-report", "diff shop 3 30")
+
 		expect(t, m, 0, "", "", "delete shop/ --yes")
 		expect(t, m, 0, "this is release 34 of shop", shopRelease(t, 1, true), "apply - --set shop")
 	})
