@@ -27,14 +27,14 @@ type Project struct {
 	// Last is the highest number so far. It outlives the project, so that a project of the same name counts on.
 	Last int `json:"last"`
 	// Deleted is the log index at which the project lost its last app, or 0. A deleted project has no releases.
-	Deleted  uint64    `json:"deleted,omitempty"`
-	Releases []Release `json:"releases,omitempty"` // oldest first
+	Deleted  uint64          `json:"deleted,omitempty"`
+	Releases []StoredRelease `json:"releases,omitempty"` // oldest first
 	// Declarations has each distinct declaration of the releases once, by ReleasedApp.Key.
 	Declarations map[string]ReleasedDeclaration `json:"declarations,omitempty"`
 }
 
-// Release is a stored release.
-type Release struct {
+// StoredRelease is a release with the versions of its apps and secrets.
+type StoredRelease struct {
 	topology.Release
 	Index  uint64 `json:"index"`
 	At     int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock; 0 if unknown
@@ -73,20 +73,20 @@ func (s *State) projectsToRestore() []Project {
 	return listValues(s.projects)
 }
 
-// Latest returns the present release, or the zero Release.
-func (p Project) Latest() Release {
+// Latest returns the present release, or the zero value.
+func (p Project) Latest() StoredRelease {
 	if len(p.Releases) == 0 {
-		return Release{}
+		return StoredRelease{}
 	}
 	return p.Releases[len(p.Releases)-1]
 }
 
 // Release returns a kept release by its number.
-func (p Project) Release(number int) (Release, bool) {
-	if i := slices.IndexFunc(p.Releases, func(r Release) bool { return r.Number == number }); i >= 0 {
+func (p Project) Release(number int) (StoredRelease, bool) {
+	if i := slices.IndexFunc(p.Releases, func(r StoredRelease) bool { return r.Number == number }); i >= 0 {
 		return p.Releases[i], true
 	}
-	return Release{}, false
+	return StoredRelease{}, false
 }
 
 // LastUpdate returns the position in Releases of the newest release that is a rollback or has updated an app, or -1.
@@ -122,7 +122,7 @@ func (p Project) check() error {
 }
 
 // DeclarationIn returns the declaration that an app has in a release of a project, if the mesh still stores it.
-func (s *State) DeclarationIn(p Project, r Release, app string) (intent.App, bool) {
+func (s *State) DeclarationIn(p Project, r StoredRelease, app string) (intent.App, bool) {
 	if d, ok := p.Declarations[r.Apps[app].Key]; ok {
 		return d.Spec, true
 	}
@@ -168,8 +168,8 @@ func (s *State) AppsOfProject(project string) (apps []App) {
 
 // ReleaseOf returns a release without a number, in which each app has the version that versionOf returns. It leaves out
 // the apps for which that is "".
-func (s *State) ReleaseOf(apps []App, versionOf func(App) string) Release {
-	r, secrets := Release{Apps: map[string]ReleasedApp{}}, map[string]int{}
+func (s *State) ReleaseOf(apps []App, versionOf func(App) string) StoredRelease {
+	r, secrets := StoredRelease{Apps: map[string]ReleasedApp{}}, map[string]int{}
 	for _, a := range apps {
 		if version := versionOf(a); version != "" {
 			r.Apps[a.Spec.Name] = ReleasedApp{Version: version}

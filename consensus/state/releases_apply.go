@@ -124,7 +124,7 @@ func (ed releaseEditor) begin(c BeginRelease) *topology.Rejected {
 }
 
 // withRelease returns the project with r as its next release. apps has the declarations of r's versions.
-func (p Project) withRelease(r Release, apps []App) Project {
+func (p Project) withRelease(r StoredRelease, apps []App) Project {
 	declarations := map[string]ReleasedDeclaration{}
 	maps.Copy(declarations, p.Declarations)
 	p.Last++
@@ -167,7 +167,7 @@ func (p Project) withinLimits() Project {
 		oldest := p.Releases[0]
 		p.Releases = p.Releases[1:]
 		for name, released := range oldest.Apps { // order does not matter
-			if !slices.ContainsFunc(p.Releases, func(r Release) bool { return r.Apps[name].Key == released.Key }) {
+			if !slices.ContainsFunc(p.Releases, func(r StoredRelease) bool { return r.Apps[name].Key == released.Key }) {
 				delete(p.Declarations, released.Key)
 			}
 		}
@@ -223,7 +223,7 @@ func (ed releaseEditor) settle(name string) {
 }
 
 // hasApps reports whether a project has an app. It tries those of the present release first, to spare a walk of all apps.
-func (s *State) hasApps(project string, present Release) bool {
+func (s *State) hasApps(project string, present StoredRelease) bool {
 	for name := range present.Apps { // order does not matter
 		if e, ok := s.AppEntry(name); ok && e.Set == project {
 			return true
@@ -241,7 +241,7 @@ func (ed releaseEditor) forgetOldestDeleted() {
 }
 
 // outcomeOf judges the present release of a project by the state of its apps.
-func (s *State) outcomeOf(r Release) (outcome topology.ReleaseOutcome, reason string) {
+func (s *State) outcomeOf(r StoredRelease) (outcome topology.ReleaseOutcome, reason string) {
 	outcome = topology.ReleaseDone
 	for _, name := range slices.Sorted(maps.Keys(r.Apps)) {
 		a, _ := s.App(name)
@@ -257,7 +257,7 @@ func (s *State) outcomeOf(r Release) (outcome topology.ReleaseOutcome, reason st
 
 // outcomeIn judges an app that has the given version in r. The app is the zero App if it was deleted. If the rollout of a
 // secret has given it a later version meanwhile, that version counts.
-func (a App) outcomeIn(r Release, version string) (topology.ReleaseOutcome, string) {
+func (a App) outcomeIn(r StoredRelease, version string) (topology.ReleaseOutcome, string) {
 	rollout, run := a.Rollout, a.Job.Run
 	switch {
 	case a.Version != version && (rollout.Failed == version || r.Outcome == topology.ReleaseFailed):

@@ -103,7 +103,7 @@ func (ctl *Control) getRelease(ctx context.Context, tx *transaction, q ReleaseQu
 	return in.WithExplicitHostNetwork(), nil
 }
 
-func findRelease(p state.Project, project string, number int) (state.Release, error) {
+func findRelease(p state.Project, project string, number int) (state.StoredRelease, error) {
 	r, ok := p.Release(number)
 	if !ok {
 		return r, api.Errorf(api.CodeNotFound, "find release %d of %s: it is not kept; ganglion history %[2]s lists those that are", number, project)

@@ -122,7 +122,7 @@ func describeCommittedRollback(st *state.State, set string, apps []state.App, in
 
 // findRollbackTarget returns the release with the given number. For 0 it returns the last good release before the last one
 // that updated an app. After a rollback it returns the same target again, so that a repeated command goes no further back.
-func findRollbackTarget(st *state.State, set string, apps []state.App, number int) (state.Release, error) {
+func findRollbackTarget(st *state.State, set string, apps []state.App, number int) (state.StoredRelease, error) {
 	p := st.Project(set)
 	last := p.LastUpdate()
 	switch {
@@ -140,12 +140,12 @@ func findRollbackTarget(st *state.State, set string, apps []state.App, number in
 			return r, nil
 		}
 	}
-	return state.Release{}, api.Errorf(api.CodeRejected, "rollback %s: no earlier release has succeeded; choose one with --to (ganglion history %[1]s)", set)
+	return state.StoredRelease{}, api.Errorf(api.CodeRejected, "rollback %s: no earlier release has succeeded; choose one with --to (ganglion history %[1]s)", set)
 }
 
 // versionsBeforeLastApply stands in for a release if none has updated an app yet, as in a mesh just upgraded from 0.6. The
 // apps that still have their versions from the newest apply return to their previous ones.
-func versionsBeforeLastApply(st *state.State, apps []state.App) state.Release {
+func versionsBeforeLastApply(st *state.State, apps []state.App) state.StoredRelease {
 	var newest uint64
 	for _, app := range apps {
 		newest = max(newest, app.LastApplied().Index)
@@ -163,7 +163,7 @@ type projectRollback struct {
 	state   *state.State
 	name    string
 	project state.Project
-	target  state.Release
+	target  state.StoredRelease
 
 	differing []state.App  // the apps that have another version in the target, or none
 	updated   []intent.App // those of them that go back
