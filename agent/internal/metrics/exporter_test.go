@@ -53,6 +53,7 @@ func leading() *Snapshot {
 }
 
 func unjudged() *Snapshot {
+	release := topology.Release{Number: 7, Note: `say "hi"`, Outcome: topology.ReleaseDone}
 	return &Snapshot{
 		Members:   []gossip.Member{{Status: gossip.StatusAlive}, {Status: gossip.StatusAlive}, {Status: gossip.StatusFailed}},
 		HasLeader: true, Leader: true, Voter: true,
@@ -61,7 +62,7 @@ func unjudged() *Snapshot {
 			Addresses:    []api.MeshAddress{{Address: "10.0.0.10", Host: "h1"}, {Address: "10.0.0.11"}},
 			BackupChores: []api.BackupChore{{Target: "nas", Kind: topology.ChoreCheck, Done: time.Unix(1000, 0)}, {Target: "nas", Kind: topology.ChoreMesh, Late: true}},
 			Apps: []topology.AppStatus{
-				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}, Data: []topology.CopyData{
+				{App: "db", State: topology.AppRolling, Want: 1, Set: "shop", Release: release, Rollout: topology.Rollout{Version: "v2"}, Data: []topology.CopyData{
 					{Copy: "db/0", Mirror: &topology.MirrorStatus{Taken: time.UnixMilli(2500)}, Backup: &topology.BackupStatus{Taken: time.Unix(2, 0), Late: true}},
 					{Copy: "db/1", Mirror: &topology.MirrorStatus{Late: true}, Backup: &topology.BackupStatus{}},
 					{Copy: "db/2"},
