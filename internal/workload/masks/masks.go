@@ -87,13 +87,13 @@ func (r *Redactor) WithCurrentSecrets(current []Fingerprint) *Redactor {
 
 // Redact returns text with each secret replaced by its name. A nil Redactor hides nothing.
 func (r *Redactor) Redact(text string) string {
-	if r == nil {
+	if r == nil || len(r.lines) == 0 {
 		return text
 	}
 	var out strings.Builder
 	out.Grow(len(text))
 	for line := range strings.Lines(text) {
-		for i := 0; i+minMasked <= len(line); i++ {
+		for i := r.nextCandidate(line, 0); i >= 0; i = r.nextCandidate(line, i+1) {
 			if f, ok := r.match(line[i:]); ok {
 				out.WriteString(line[:i] + "[secret " + f.Name + "]")
 				line, i = line[i+f.Length:], -1
@@ -102,6 +102,22 @@ func (r *Redactor) Redact(text string) string {
 		out.WriteString(line)
 	}
 	return out.String()
+}
+
+// nextCandidate returns the first index, from i on, whose bucket has fingerprints, or -1. It rolls the hash of bucketOf
+// along the line, because a search of logs passes each kept byte through here.
+func (r *Redactor) nextCandidate(line string, i int) int {
+	const leavingWeight = 31 * 31 * 31 * 31 * 31 * 31 % 256 // 31 to the power of minMasked
+	if i+minMasked > len(line) {
+		return -1
+	}
+	for bucket := bucketOf(line[i:]); len(r.buckets[bucket]) == 0; i++ {
+		if i+minMasked == len(line) {
+			return -1
+		}
+		bucket = 31*bucket + (line[i+minMasked] - leavingWeight*line[i])
+	}
+	return i
 }
 
 // match returns the fingerprint of the secret line with which text begins, if there is one.
