@@ -92,4 +92,9 @@ func numberAsWritten(text string) cty.Value {
 	return cty.StringVal(encodeText(text))
 }
 
-func numberText(n *big.Float) string { return n.Text('f', -1) }
+func numberText(n *big.Float) string {
+	if whole, accuracy := n.Int64(); accuracy == big.Exact { // Text is a hundred times slower
+		return strconv.FormatInt(whole, 10)
+	}
+	return n.Text('f', -1)
+}

@@ -19,6 +19,7 @@ func TestApplyReadsSeveralPathsAndHidesVariablesInLocals(t *testing.T) {
 
 		expect(t, m, 0, "1 app", "", "validate"+paths)
 		expect(t, m, 0, "is ready", "", "apply"+paths)
+		expect(t, m, 0, "+ app staging-db", "", "apply -p staging"+paths)
 		got, _ := onMesh(t, m, "", strings.Fields("plan"+paths+"-too")...)
 		if got.code != exitChanges || !strings.Contains(got.out, "(hidden)") || strings.Contains(got.out+got.errs, "confidential") {
 			t.Errorf("plan: %+v", got)
