@@ -176,16 +176,9 @@ func TestWriterGetsNothingOfAProjectWhoseNameOverlaps(t *testing.T) {
 		// The writer sets a secret before the project staging-eu exists.
 		expectAs(t, writer, 0, "v1", "secret generate staging-eu-admin")
 		expect(t, m, 1, "--accept foreign-secret", "", applyOf(t, "staging-eu", "staging-eu-web", "1", "staging-eu-admin"))
-		setFor := func(project, name string) error {
-			return m.Up()[0].Client.Post(t.Context(), "/v1/secrets/"+name, nil, api.SetSecretRequest{Generate: true, Project: project}, nil)
-		}
-		if err := setFor("staging-eu", "staging-eu-admin"); !strings.Contains(fmt.Sprint(err), "belongs to project staging") {
-			t.Errorf("generate the secret for staging-eu: %v", err)
-		}
+		expect(t, m, 1, "belongs to project staging", "", "secret generate staging-eu/admin")
 
-		if err := setFor("staging-eu", "staging-eu-key"); err != nil {
-			t.Fatal(err)
-		}
+		expect(t, m, 0, "", "", "secret generate staging-eu/key")
 		expect(t, m, 0, "", "", "secret generate staging-lent")
 		expect(t, m, 0, "", "", applyOf(t, "tools", "mail", "1", "staging-lent"))
 		virtual.Sleep(time.Minute)
@@ -294,5 +287,21 @@ func TestValuesThatAnApplyBringsFollowTheGrants(t *testing.T) {
 		virtual.Sleep(time.Minute)
 		expectAs(t, writer, 0, "nothing to change", apply+shopWithPassword(t, "PASSWORD=first", privileged))
 		expectDenied(t, m, writer, "shop-web uses it", apply+shopWithPassword(t, "PASSWORD=third", privileged))
+	})
+}
+
+func TestOneTokenMakesAndDeletesAPreviewForEachBranch(t *testing.T) {
+	onEmptyMesh(t, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "", "", applyOf(t, "shop", "shop-web", "1", ""))
+		pipeline := loginWithGrants(m, "write:shop-pr-*")
+		for _, project := range []string{"shop-pr-fix", "shop-pr-fix-login"} {
+			apply := strings.Replace(applyOf(t, project, "web", "1", "admin"), "--set", "-p", 1)
+			expectAs(t, pipeline, 0, project+"-admin", "secret generate "+project+"/admin")
+			expectAs(t, pipeline, 0, project+"-web", apply)
+			expectAs(t, pipeline, 0, "", "logs "+project+"/web")
+		}
+		expectAs(t, pipeline, 0, "shop-pr-fix-web", "delete --yes shop-pr-fix")
+		wantApps(t, m, "shop-pr-fix-login/shop-pr-fix-login-web shop/shop-web")
+		expectDenied(t, m, pipeline, "may only", "secret generate shop/admin")
 	})
 }
