@@ -252,7 +252,7 @@ func (l *linter) checkConflictingSteps() {
 
 // checkConflictingRules finds two rules whose actions undo each other.
 func (l *linter) checkConflictingRules(a, b *Rule) {
-	if a.mutes() != b.mutes() {
+	if a.mutes() || b.mutes() {
 		return // one holds the other back
 	}
 	for i := range a.Rungs {

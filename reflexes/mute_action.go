@@ -1,6 +1,7 @@
 package reflexes
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -22,11 +23,17 @@ func (inst *ruleInstance) isMuting() bool {
 	return inst.isActive() && !inst.isDryRun() && slices.ContainsFunc(inst.rule.Rungs[:inst.step+1], stepHasMute)
 }
 
-// findMutingRule returns the name of a rule that mutes the next step of an instance, or "". Notifications are never muted. Nor
-// is a rule that is muting itself, or two such rules would block each other.
+// holdsBack reports whether the instance's mute applies to another instance. Of two that mute, only the earlier one holds the
+// other back, or neither could act.
+func (inst *ruleInstance) holdsBack(other *ruleInstance) bool {
+	isEarlier := cmp.Or(cmp.Compare(inst.incidentStart, other.incidentStart), cmp.Compare(inst.rule.Name, other.rule.Name)) < 0
+	return inst.isMuting() && (isEarlier || !other.isMuting())
+}
+
+// findMutingRule returns the name of a rule that mutes the next step of an instance, or "". Notifications are never muted.
 func (sg *safeguards) findMutingRule(now Uptime, inst *ruleInstance) string {
 	step := inst.currentStep()
-	if inst.target.Scope != ScopeUnit && len(inst.rule.units) == 0 || step.op.class == ClassTell || inst.isMuting() {
+	if inst.target.Scope != ScopeUnit && len(inst.rule.units) == 0 || step.op.class == ClassTell {
 		return ""
 	}
 
@@ -36,7 +43,7 @@ func (sg *safeguards) findMutingRule(now Uptime, inst *ruleInstance) string {
 		}
 		for _, action := range append(step.Actions(inst.target), StepAction{On: inst.target}) {
 			muting := sg.rules.instances[instanceKey{other.rule.Name, action.On}]
-			if muting == nil || !muting.isMuting() {
+			if muting == nil || !muting.holdsBack(inst) {
 				continue
 			}
 			if reason, _ := sg.mutes.findActiveMute(now, muting, muting.target); reason != ReasonMuted {

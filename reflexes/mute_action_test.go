@@ -53,6 +53,7 @@ func TestMuteEndsWithItsIncident(t *testing.T) {
 	}{
 		"beside a stop":      {unitRule("shed", hot, "[stop(), mute()]", ""), true, false},
 		"two that both mute": {unitRule("shed", hot, "[stop(), mute()]", "") + unitRule("too", hot, "mute()", ""), true, false},
+		"after a give-up":    {unitRule("given-up", hot, "mute()", "") + unitRule("shed", hot, "[stop(), mute()]", `for = "5s"`), false, false},
 		"an observing rule":  {unitRule("shed", hot, "mute()", `mode = "observe"`), false, true},
 		"another unit":       {strings.Replace(unitRule("shed", hot, "mute()", ""), "redis", "other", 1), false, true},
 	} {
@@ -81,6 +82,15 @@ func TestMuteNeedsAUnitALastingConditionAndConsent(t *testing.T) {
 		r.Name, r.Act = "r", []intent.Action{{Op: "mute"}}
 		if _, err := c.Compile(r, ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v", r, err)
+		}
+	}
+}
+
+func TestRuleIsNotBlindBecauseItsUnitIsDown(t *testing.T) {
+	for state, isBlind := range map[string]bool{"active": true, "inactive": false, "failed": false} {
+		h := newRepairHost(t, compile(t, unitRule("large", "unit.mem_bytes > 1GiB", "restart()", "")), unitReadings(redisUnit, state, true)...)
+		if h.run(5 * time.Minute); strings.HasPrefix(h.troubleText(), "blind") != isBlind {
+			t.Errorf("%s: the trouble is %q", state, h.troubleText())
 		}
 	}
 }

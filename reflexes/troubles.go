@@ -157,7 +157,7 @@ func mostSevereAlert(steps []Rung) (name string, severity intent.Severity) {
 }
 
 // isVariableMissingTooLong reports whether a missing value has prevented the rule's evaluation for too long. It ignores
-// values that are expected to be missing, such as those of a stopped copy.
+// values that are expected to be missing, such as those of a stopped copy or unit.
 func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
@@ -170,6 +170,9 @@ func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 		return true
 	case ScopeCopy:
 		return e.variables.isRunning(inst.target)
+	case ScopeUnit:
+		state := inst.input.storedValue(UnitState, inst.target)
+		return named && (!state.Known() || state == Text("active"))
 	case ScopePeer:
 		return false // it is normal for a failed host to report no values
 	default:
