@@ -195,7 +195,7 @@ func newToken(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 
 // parsablePlaceholder matches the placeholders that HCL can parse as dotted names. It excludes forms such as 0.e1,
 // which HCL reads as a number.
-var parsablePlaceholder = lazyregexp.New(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app\.[a-z][a-z0-9-]*((\.[a-z][a-z0-9-]*){1,2}|\.(self\.[a-z][a-z0-9-]*|(0|[1-9][0-9]*)\.([a-df-z]|e[a-z])[a-z0-9-]*)(\.host|\.port)?))\}`)
+var parsablePlaceholder = lazyregexp.New(`\$\{((app|secret)\.[a-z0-9_-]*/[a-z0-9.-]+|copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app\.[a-z][a-z0-9-]*((\.[a-z][a-z0-9-]*){1,2}|\.(self\.[a-z][a-z0-9-]*|(0|[1-9][0-9]*)\.([a-df-z]|e[a-z])[a-z0-9-]*)(\.host|\.port)?))\}`)
 
 // quotedTokens returns s as a quoted HCL string. Placeholders such as ${port.http} are written unchanged. A literal "${" is
 // escaped as "$${". The same escape is used for the few placeholders whose names are not valid HCL syntax.
@@ -210,7 +210,11 @@ func quotedTokens(s string) hclwrite.Tokens {
 		if n := len(text); n > 0 && at[1] > at[0] && (text[n-1] == '$' || text[n-1] == '%') {
 			text = append(text[:n-1], fmt.Sprintf(`\u%04x`, text[n-1])...) // a $ or % right before the placeholder would escape it
 		}
-		text = append(text, s[at[0]:at[1]]...)
+		placeholder := s[at[0]:at[1]]
+		if strings.Contains(placeholder, "/") {
+			placeholder = "${" + bracketQualifiedName(placeholder[len("${"):len(placeholder)-1]) + "}"
+		}
+		text = append(text, placeholder...)
 		s = s[at[1]:]
 	}
 	return hclwrite.Tokens{newToken(hclsyntax.TokenOQuote, `"`), newToken(hclsyntax.TokenQuotedLit, string(text)), newToken(hclsyntax.TokenCQuote, `"`)}

@@ -13,6 +13,9 @@ func TestAPlaceholderNamesAnotherProjectInBrackets(t *testing.T) {
 		if err != nil {
 			return "", err
 		}
+		if text, err := hcl.Print(in); err != nil || !strings.Contains(string(text), word) {
+			t.Errorf("%s is printed as %s (%v)", word, text, err)
+		}
 		return in.Apps[0].Run.Command[1], nil
 	}
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -167,10 +168,31 @@ backup_target "offsite" {
 			expect(t, m, 0, "{", "", "show "+name)
 		}
 
+		// A confined token may repeat them, but not change them.
+		pipeline, path := loginWithGrants(m, "write:pr-*"), filepath.Join(t.TempDir(), "web.hcl")
+		expectAs(t, pipeline, 0, "+ app pr-13-web", "apply --detach --prune -p pr-13 "+writeFile(t, path, files("b@example.com")))
+		expectAs(t, pipeline, exitFailed, "declare the ingress", "apply --detach -p pr-13 "+writeFile(t, path, files("c@example.com")))
+		expectAs(t, pipeline, 0, "pr-13-web: deleted", "delete pr-13 --yes")
+
 		// A project without a prefix owns them. Others may then repeat them, but not change them.
 		expect(t, m, 0, "", files("b@example.com"), "apply --detach --set infra -")
 		expect(t, m, 0, "", files("b@example.com"), "apply --detach -p prod -")
 		expect(t, m, exitFailed, "belongs to project infra", files("c@example.com"), "apply --detach -p prod -")
+	})
+}
+
+func TestComposeAndProgramsNameAnotherProject(t *testing.T) {
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "", "", "apply --detach "+composeDir(t, "shop", service("db", "")))
+		expect(t, m, 0, "", "", "apply --detach "+composeDir(t, "blog", service("db", "x-ganglion: {place: {avoid: [shop/db]}}")))
+		expect(t, m, 0, `avoid = ["shop-db"]`, "", "show blog/db")
+
+		// The leader takes only the names of the mesh.
+		app := virtual.App("web", 1)
+		app.Place.Avoid = []string{"shop/db"}
+		if err := m.TryApply(t.Context(), []intent.App{app}); err == nil || !strings.Contains(err.Error(), `resolve "shop/db"`) {
+			t.Errorf("an unresolved name: %v", err)
+		}
 	})
 }
 
