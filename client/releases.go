@@ -38,8 +38,11 @@ func (dep *Deployment) releaseNote(ctx context.Context) (string, error) {
 	if note == "" {
 		return "", nil
 	}
-	if sets, err := dep.readDeployed(ctx); err != nil || sets.Deployed == nil { // a leader of 0.6 refuses the field
+	switch sets, err := dep.readDeployed(ctx); {
+	case err != nil && dep.decl.Note != "":
 		return "", err
+	case sets.Deployed == nil: // a leader of 0.6 refuses the field, and the default note is not worth a failed apply
+		return "", nil
 	}
 	return note, nil
 }
