@@ -131,6 +131,7 @@ func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt logQ
 	}
 	var gaps output.LostOutputFilter
 	masked := func(c output.Chunk) string { return a.redact(id.App, string(gaps.ReplaceNULsWithNotice(c))) }
+	opt.HasSecret = func(line []byte) bool { return a.redact(id.App, string(line)) != string(line) }
 	textOf := masked
 	if opt.grep != nil {
 		// The pattern sees only masked text. Otherwise a reader could guess a secret letter by letter.

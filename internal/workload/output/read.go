@@ -54,6 +54,8 @@ type ReadOptions struct {
 	// Filter gets chunks of whole lines, and returns the data to deliver in their place, or none. Tail then counts the
 	// delivered lines, in all output that is kept.
 	Filter func(Chunk) []byte
+	// HasSecret reports whether the caller masks a part of a line. The read neither begins nor ends inside such a line.
+	HasSecret func(line []byte) bool
 }
 
 // Read calls fn with the output of a copy in the order in which it was written (see DESIGN.md for the precision). It

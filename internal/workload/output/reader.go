@@ -52,6 +52,7 @@ func (r *reader) begin(ctx context.Context, opt ReadOptions) error {
 	if !opt.Since.IsZero() {
 		r.position = r.position.maxPerStream(r.positionOfTime(opt.Since))
 	}
+	r.keepSecretsUncut(opt.HasSecret)
 	if opt.Tail <= 0 {
 		return nil
 	}
@@ -67,6 +68,8 @@ func (r *reader) begin(ctx context.Context, opt ReadOptions) error {
 			r.position.setOffset(i, max(r.position.offset(i), st.tailPosition(min(end, r.until.offset(i)), opt.Tail)))
 		}
 	}
+
+	r.keepSecretsUncut(opt.HasSecret) // the search for the last lines ends after maxTailBytes, wherever that is
 
 	last, fn, follow := lastLines{maxLines: opt.Tail}, r.fn, r.follow
 	if opt.Filter != nil {
