@@ -122,7 +122,8 @@ func MaySeeEvent(rights topology.Rights, e events.Event) bool {
 	if project, ok := strings.CutPrefix(e.Subject, eventlog.ReleaseSubject("")); ok && rights.Scoped() {
 		var data struct{ Apps []string }
 		return rights.CoversProject(project) ||
-			json.Unmarshal(e.Data, &data) == nil && !slices.ContainsFunc(data.Apps, func(app string) bool { return !rights.Covers(app) })
+			json.Unmarshal(e.Data, &data) == nil && len(data.Apps) > 0 &&
+				!slices.ContainsFunc(data.Apps, func(app string) bool { return !rights.Covers(app) })
 	}
 	return !rights.Scoped() || rights.Covers(appOfEvent(e))
 }
