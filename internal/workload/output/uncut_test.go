@@ -28,3 +28,15 @@ func TestNoPairOfCursorsCutsASecret(t *testing.T) {
 		}
 	}
 }
+
+func TestLongTailCutsNoSecret(t *testing.T) {
+	s := store(t, 0)
+	out, _ := opened(t, s)
+	s.RecordStart(web, 1, "v")
+	fmt.Fprint(out, "key=HUNTER2\n", strings.Repeat("hay\n", (maxTailBytes-len("ER2\n"))/4))
+
+	got, _ := merged(t, s, web, ReadOptions{Tail: maxTailBytes, HasSecret: func(line []byte) bool { return bytes.Contains(line, []byte("HUNTER2")) }})
+	if !strings.HasPrefix(got, "key=HUNTER2\n") {
+		t.Errorf("the tail begins with %.12q", got)
+	}
+}
