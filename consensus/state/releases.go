@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -194,8 +195,13 @@ func (s *State) CheckProjectForm(project string, prefixed bool, declared []inten
 		return nil
 	}
 	if prefixed {
-		apps := s.AppsOfProject(project)
-		if len(apps) > 0 && !s.Project(project).Prefixed && !slices.ContainsFunc(apps, func(a App) bool { return a.Spec.Service != "" }) {
+		// Compose has made the apps with a service name, and those that apply --convert declares again without the prefix.
+		isFromCompose := func(a App) bool {
+			name := a.Spec.Name
+			return a.Spec.Service != "" ||
+				!strings.HasPrefix(name, project+"-") && slices.ContainsFunc(declared, func(d intent.App) bool { return d.Name == name && d.Service != "" })
+		}
+		if apps := s.AppsOfProject(project); len(apps) > 0 && !s.Project(project).Prefixed && !slices.ContainsFunc(apps, isFromCompose) {
 			return reject(topology.RejectConflict, "apply project %s: it was made with --set, so the names of its apps get no prefix; "+
 				"apply it with --set %[1]s, or choose another project", Clip(project))
 		}
