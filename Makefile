@@ -19,7 +19,7 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms language partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
+TRIALS   ?= guide team symptoms language partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
@@ -147,6 +147,10 @@ firewalls: deps
 # docs/guide.md, typed on a laptop against fresh hosts with sshd; and ganglion add with the rpm and closed ports.
 guide: deps
 	$(HEAVY) -count=1 -v -run '^(TestCommandsOfTheGuideWorkFromALaptop|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
+
+# docs/team.md with 30 commits under load, two of them bad, and the return to release 3.
+team: deps
+	$(HEAVY) -count=1 -v -run '^TestTeamShips' -timeout 0 $(TESTFLAGS) ./integration/install -commits 30
 
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off. Then common rules of other tools.
 symptoms: deps

@@ -25,7 +25,7 @@ class Shop(BaseHTTPRequestHandler):
             execute(*query)
             self.send_response_only(200)
         except psycopg2.Error as error:
-            print(error, file=sys.stderr)
+            print(self.headers.get("X-Request-Id", "-"), error, file=sys.stderr)
             self.send_response_only(500 if isinstance(error, psycopg2.ProgrammingError) else 503)
         self.end_headers()
 
