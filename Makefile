@@ -24,7 +24,7 @@ TRIALS   ?= guide team symptoms language partial lives memory rebuild ingress se
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms language partial lives memory rebuild endurance qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale team mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms language partial lives memory rebuild endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
