@@ -144,7 +144,7 @@ func checkPutIntents(c PutIntents) *topology.Rejected {
 		return reject(topology.RejectInvalid, "apply: prune needs the name of a set; an empty name matches nothing")
 	}
 	if len(c.Set) > MaxID {
-		return reject(topology.RejectInvalid, "apply: the name of the set has %d bytes, the limit is %d", len(c.Set), MaxID)
+		return reject(topology.RejectInvalid, "apply: the name of the project has %d bytes, the limit is %d", len(c.Set), MaxID)
 	}
 	if r := checkReflexNames(c.Intents.Reflexes); r != nil {
 		return r

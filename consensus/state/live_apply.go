@@ -172,7 +172,7 @@ func (ed *liveProgramEditor) applyProgramOutput(c PutIntents) *topology.Rejected
 
 	for _, key := range slices.Concat(KeysOf(c.Intents), step.Remove) {
 		if set, exists := ed.state.SetOf(key); exists && set != p.Set || onlyUsersMayDeclare(key) {
-			return reject(topology.RejectConflict, "run live program %s: %s is not in its set", p.Set, Clip(key))
+			return reject(topology.RejectConflict, "run live program %s: %s is not in its project", p.Set, Clip(key))
 		}
 	}
 	if r := ed.apps.checkUnchanged(c.Expect); r != nil {

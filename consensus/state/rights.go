@@ -89,7 +89,7 @@ func checkRights(r topology.Rights) error {
 	case len(r.Apps) > 0 && r.Set != "":
 		return errors.New("a token is for apps or for a set; keep one of the two")
 	case r.Confined && (r.Can != topology.CanWrite || !r.Scoped()):
-		return errors.New("a confined token can write, and names its apps or its set")
+		return errors.New("a confined token can write, and names its apps or its project")
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *topology.Rejected {
 		case c.Set == "":
 			return reject(topology.RejectInvalid, "apply secret %s: a secret travels only with a set; name one", Clip(name))
 		case x.Set != "" && x.Set != c.Set:
-			return reject(topology.RejectConflict, "apply secret %s: it belongs to set %s; rename the secret or the set", name, Clip(x.Set))
+			return reject(topology.RejectConflict, "apply secret %s: it belongs to project %s; rename the secret or the project", name, Clip(x.Set))
 		case same && (x.Set == "" || x.Owner() != ""):
 			continue
 		case exists && !same && x.Owner() == "":

@@ -46,7 +46,7 @@ func (c Caller) CheckDeclarations(state *state.State, req api.ApplyRequest, inte
 		return err
 	}
 	if req.Prune && !mayPrune(op, state, req.Set, unchangedDeclarations(op, state, req, intents)) {
-		return deniedError(op, "prune a set")
+		return deniedError(op, "prune a project")
 	}
 	return cmp.Or(authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
 }

@@ -98,7 +98,7 @@ func TestConfinedTokenPermissions(t *testing.T) {
 		"a new app of another name": {shop, api.ApplyRequest{Set: "shop"}, []intent.App{program("db")}, "begin with shop-"},
 		"an app of another set":     {shop, api.ApplyRequest{Set: "shop", Take: true}, []intent.App{imageApp("shop-reports")}, "declare app shop-reports"},
 		"into another set":          {shop, api.ApplyRequest{Set: "blog", Take: true}, []intent.App{imageApp("old")}, "say --set shop"},
-		"prune of another set":      {shop, api.ApplyRequest{Set: "blog", Prune: true}, nil, "prune a set"},
+		"prune of another set":      {shop, api.ApplyRequest{Set: "blog", Prune: true}, nil, "prune a project"},
 		"a file of a program":       {shop, api.ApplyRequest{Set: "shop"}, []intent.App{program("shop-job", file)}, "files./srv/x: it makes a file on the hosts"},
 		"a program for an image":    {shop, api.ApplyRequest{}, []intent.App{program("old")}, "delete the app first"},
 		"a volume of an image": {
@@ -118,10 +118,10 @@ func TestConfinedTokenPermissions(t *testing.T) {
 			"but not app tools-cron, whose run.user names a user of the hosts",
 		},
 		"its neighbour":              {tools, api.ApplyRequest{}, []intent.App{program("tools-mail")}, ""},
-		"prune of that app":          {tools, api.ApplyRequest{Set: "tools", Prune: true}, nil, "prune a set"},
+		"prune of that app":          {tools, api.ApplyRequest{Set: "tools", Prune: true}, nil, "prune a project"},
 		"root without --confined":    {plain, api.ApplyRequest{Set: "tools", Prune: true}, []intent.App{program("tools-cron", asRoot)}, ""},
-		"into the set of others":     {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-new")}, "to the set blog"},
-		"into a set of another name": {byApp, api.ApplyRequest{Set: "future"}, []intent.App{imageApp("wiki")}, "to the set future"},
+		"into the set of others":     {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-new")}, "to the project blog"},
+		"into a set of another name": {byApp, api.ApplyRequest{Set: "future"}, []intent.App{imageApp("wiki")}, "to the project future"},
 		"a set of its own":           {byApp, api.ApplyRequest{Set: "wiki"}, []intent.App{imageApp("wiki", alias)}, ""},
 		"the set that it is in":      {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-web")}, ""},
 		"the name of a neighbour":    {byApp, api.ApplyRequest{Set: "blog"}, []intent.App{imageApp("blog-web", alias)}, "networks.default"},
@@ -210,7 +210,7 @@ func TestTokenMayReapplyUnchangedTargetsAndWebhooks(t *testing.T) {
 		"another repository": {false, func(in *intent.Intents) { in.BackupTargets[0].Repository = "/tmp" }, "shop-nas"},
 		"another address":    {false, func(in *intent.Intents) { in.Notifies[0].URL += "b" }, "shop-phone"},
 		"left out":           {false, func(in *intent.Intents) { in.Notifies = nil }, ""},
-		"pruned":             {true, func(in *intent.Intents) { in.Notifies = nil }, "prune a set"},
+		"pruned":             {true, func(in *intent.Intents) { in.Notifies = nil }, "prune a project"},
 	} {
 		wantRefusal(t, name, shop.CheckDeclarations(w.State, api.ApplyRequest{Set: "shop", Prune: c.prune}, file(c.change)), c.refusal)
 	}

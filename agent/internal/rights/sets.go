@@ -31,7 +31,7 @@ func authorizeProjectMembership(op api.Operator, state *state.State, project str
 		case op.HasProjects() && !op.CoversProject(project):
 			return api.Errorf(api.CodeDenied, "declare app %s: operator %s may only %s; say %s", app.Name, op.Name, op.Rights, projectFlag(op))
 		case !op.HasProjects() && op.Confined && project != "" && !ownsProject(op, state, project):
-			return deniedError(op, "add app "+app.Name+" to the set "+clip.Text(project))
+			return deniedError(op, "add app "+app.Name+" to the project "+clip.Text(project))
 		}
 	}
 	return nil

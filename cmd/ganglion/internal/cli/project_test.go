@@ -181,7 +181,7 @@ func TestOperatorWhoMayNotPruneDeletesAProjectAppByApp(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}}})
 	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b", Volumes: map[string]intent.Volume{"v": {From: "a"}}}}})
-	f.answer("POST /v1/apply", api.Errorf(api.CodeDenied, "prune a set"))
+	f.answer("POST /v1/apply", api.Errorf(api.CodeDenied, "prune a project"))
 	deleted := func(app string) api.ApplyResponse {
 		return api.ApplyResponse{Changes: []intent.Change{{Kind: intent.ChangeApp, Name: app}}}
 	}

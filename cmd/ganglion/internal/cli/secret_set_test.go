@@ -79,7 +79,7 @@ func TestApplyUploadsLocalSecrets(t *testing.T) {
 		refused(broken, `no secret "missing"`)
 		other := declare("wiki", "third-value", "b")
 		other.Intents.Apps[0].Name = "wiki-db"
-		refused(other, "secret pw: it belongs to set shop")
+		refused(other, "secret pw: it belongs to project shop")
 
 		expect(t, m, 0, "rolled out", "by-hand", "secret set pw")
 		refused(declare("shop", "second-value", "b"), "secret pw: a user has set another value")
