@@ -16,8 +16,10 @@ type Secret struct {
 	Notifies      []string `json:"notifies,omitempty"`       // the notify declarations that use it
 	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
-	OfSet string    `json:"of_set,omitempty"` // the set of declarations with which the current value was applied
-	Until time.Time `json:"until,omitzero"`   // when an unused secret will be deleted; only for secrets applied with a project
+	OfSet string `json:"of_set,omitempty"` // the project with which the current value was applied
+	// Project is the project for which the secret was set or applied.
+	Project string    `json:"project,omitempty"`
+	Until   time.Time `json:"until,omitzero"` // when an unused secret will be deleted; only for secrets applied with a project
 }
 
 // EarlierValue is an old version of a secret. No app uses this version any more, but a rollback of the secret can restore

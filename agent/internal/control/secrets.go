@@ -34,7 +34,7 @@ func (ctl *Control) listSecrets(ctx context.Context, tx *transaction, _ None) ([
 	for _, x := range state.SecretsOf(st).UserDefined() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{
-			Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(),
+			Name: x.Name, Project: x.Set, Version: x.Current, Set: time.Unix(v.At, 0).UTC(),
 			Generated: v.Generated, Lost: !ctl.cfg.Vault.Readable(v), UsedBy: []api.SecretUse{},
 		}
 		if line.OfSet = x.Owner(); x.Until != 0 {

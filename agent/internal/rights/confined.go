@@ -125,7 +125,9 @@ func hostPrivilegeDeniedError(op api.Operator, app intent.App, right state.Privi
 // token restricted to unprivileged apps cannot change a privileged one. It returns "" if there is no such app.
 func explainExcludedApp(op api.Operator) string {
 	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
-		return ", but not app " + app + ", whose " + op.Withheld[app]
+		if op.Holds(app) {
+			return ", but not app " + app + ", whose " + op.Withheld[app]
+		}
 	}
 	return ""
 }

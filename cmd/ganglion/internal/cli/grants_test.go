@@ -245,6 +245,7 @@ func TestConfinedTokenAppliesAProjectWhosePrivilegedAppsAreUnchanged(t *testing.
 				expect(t, m, 0, "", "", checkoutWithDatabase(t, "new", "", 0o644))
 				pipeline := m.Login(req)
 				expectDenied(t, m, pipeline, "may only", "rollback prod/")
+				expectDenied(t, m, loginWithGrants(m, "read:prod write:staging"), "(confined); ask for", checkoutWithDatabase(t, "new", "1", 0o644))
 
 				expectAs(t, pipeline, 0, "prod-web", checkoutWithDatabase(t, "new", "1", 0o664))
 				expectAs(t, pipeline, 0, "prod-web", checkoutWithDatabase(t, "new", "2", 0o600))
@@ -300,6 +301,7 @@ func TestOneTokenMakesAndDeletesAPreviewForEachBranch(t *testing.T) {
 			expectAs(t, pipeline, 0, project+"-web", apply)
 			expectAs(t, pipeline, 0, "", "logs "+project+"/web")
 		}
+		expectAs(t, pipeline, 0, " shop-pr-fix-login\n", "secret list")
 		expectAs(t, pipeline, 0, "shop-pr-fix-web", "delete --yes shop-pr-fix")
 		wantApps(t, m, "shop-pr-fix-login/shop-pr-fix-login-web shop/shop-web")
 		expectDenied(t, m, pipeline, "may only", "secret generate shop/admin")

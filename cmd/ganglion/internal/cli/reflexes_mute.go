@@ -92,9 +92,10 @@ func parseReflexSelector(ctx context.Context, c *cli, args []string, targetFlag 
 	if err != nil {
 		return selector, usagef("reflex: --on: %w", err)
 	}
-	if t.Scope == reflexes.ScopeApp || t.Scope == reflexes.ScopeCopy {
+	switch t.Scope {
+	case reflexes.ScopeApp, reflexes.ScopeCopy:
 		t.Name, err = c.expandServiceName(ctx, "reflex", t.Name)
-	} else if t.Scope == reflexes.ScopeSense {
+	case reflexes.ScopeSense:
 		t.Name, err = parseNameInProject("reflex", t.Name)
 	}
 	selector.On = t.String()

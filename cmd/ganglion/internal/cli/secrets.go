@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -254,7 +255,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			for _, v := range x.Earlier {
 				earlier = append(earlier, fmt.Sprint("v", v.Version))
 			}
-			set := x.OfSet
+			set := cmp.Or(x.Project, x.OfSet) // a leader of 0.6 has only the second
 			if !x.Until.IsZero() {
 				set = strings.TrimSpace(set + " (kept until " + x.Until.Local().Format(time.DateOnly) + ")")
 			}
