@@ -193,17 +193,17 @@ type UserEmitted struct {
 
 // ReleaseStarted: an apply, a rollback or a restore has changed a project.
 type ReleaseStarted struct {
-	Number     int      `json:"number"`                // number of the release
-	Note       string   `json:"note,omitempty"`        // its note, or the commit of its files
-	RollbackTo int      `json:"rollback_to,omitempty"` // for a rollback, the release to which the project returns
-	Apps       []string `json:"apps" show:"all"`       // the project's apps, at most 100
-	By         string   `json:"by,omitempty"`          // who asked for it
+	Number     int      `json:"number"`                      // number of the release
+	Note       string   `json:"note,omitempty" show:"login"` // its note, or the commit of its files
+	RollbackTo int      `json:"rollback_to,omitempty"`       // for a rollback, the release to which the project returns
+	Apps       []string `json:"apps" show:"all"`             // the project's apps, at most 100
+	By         string   `json:"by,omitempty" show:"all"`     // who asked for it
 }
 
 // ReleaseEnded: a release has an outcome. A failed release that recovers ends once more, as done.
 type ReleaseEnded struct {
 	Number  int      `json:"number"`                           // number of the release
-	Note    string   `json:"note,omitempty"`                   // its note, or the commit of its files
+	Note    string   `json:"note,omitempty" show:"login"`      // its note, or the commit of its files
 	Outcome string   `json:"outcome" show:"all"`               // done, failed or superseded
 	Reason  string   `json:"reason,omitempty" show:"sentence"` // which app failed, and why
 	Apps    []string `json:"apps" show:"all"`                  // the project's apps, at most 100

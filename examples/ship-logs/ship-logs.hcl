@@ -1,6 +1,6 @@
 # Ships the output of all copies to a syslog receiver, with secrets masked. Each host needs the package rsyslog.
 #   ganglion apply examples/ship-logs/ship-logs.hcl --var receiver=logs.example.com
-variable "receiver" {}
+variable "receiver" { default = "localhost" }
 variable "port" { default = "514" }
 
 app "ship-logs" {
