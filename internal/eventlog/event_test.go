@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/nats-io/nats-server/v2/server"
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/events"
@@ -20,6 +21,7 @@ const published = `
 ganglion.<mesh>.host.<host>.{joined,suspect,failed,recovered,left,draining,drained,undrained,removed,vitals,booted,paused,disk_blocked,disk_recovered,cordoned,uncordoned,diverted,undiverted,certificate_renewed,maintenance,maintenance_failed,configured}
 ganglion.<mesh>.app.<app>.<n>.{placed,unplaced,started,ready,unhealthy,exited,restarted,stopped,moved,fenced,needs_human,after_timeout,files_kept,reloaded,data_removed,scratch_dropped,data_deleted,selected,deselected,diverted,undiverted,exec,files_copied}
 ganglion.<mesh>.rollout.<app>.{started,progressed,done,failed,rolledback,held}
+ganglion.<mesh>.release.<project>.{started,ended}
 ganglion.<mesh>.reflex.<rule>.<host>.{fired,observed,suppressed,cleared,staged,reverted}
 ganglion.<mesh>.leader.<host>.{elected,lost}
 ganglion.<mesh>.intent.<name>.{applied,removed}
@@ -171,5 +173,15 @@ func TestOversizedEventPayloadIsOmittedButTheEventIsRecorded(t *testing.T) {
 	var o events.Omitted
 	if err := json.Unmarshal(all(t, r, 1)[0].Data, &o); err != nil || o.OmittedBytes < events.MaxData || e.Seq != 1 {
 		t.Errorf("event %+v has data %+v, %v", e, o, err)
+	}
+}
+
+func TestVoterMayPublishEveryEventKind(t *testing.T) {
+	allowed := publishRights("main", "h1", true)
+	for _, k := range events.Catalogue() {
+		subject := "ganglion.main." + strings.NewReplacer("*", "h1", "/", ".").Replace(k.Subject) + "." + k.What()
+		if !slices.ContainsFunc(allowed, func(pattern string) bool { return server.SubjectMatchesFilter(subject, pattern) }) {
+			t.Errorf("the NATS server refuses %s", subject)
+		}
 	}
 }

@@ -112,7 +112,7 @@ func publishRights(mesh, host string, voter bool) []string {
 		p + "user.*." + host + ".*",
 	}
 	if voter {
-		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"intent.*.*", p+"mesh.*.*")
+		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"release.*.*", p+"intent.*.*", p+"mesh.*.*")
 		for _, what := range leaderHostEvents {
 			allow = append(allow, p+"host.*."+what)
 		}
