@@ -134,6 +134,10 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 
 	d := Declaration{Intents: in, Path: path, Set: cmp.Or(o.Set, scope.Project), Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData, Accept: accept}
 	d.Prefixed = (project != nil || scope.Project != "") && (mesh.state == nil || !mesh.state.BelowWriter)
+	if err == nil && scope.Project != "" && !d.Prefixed && hasSharedDeclarations(in) {
+		err = api.Errorf(api.CodeRejected, "load project %s: a voter runs release 0.6, so the project would own the host blocks, backup targets "+
+			"and ingress of its files; upgrade all voters, or apply those blocks from a file of their own without -p", scope.Project)
+	}
 	d.compareErr, d.otherApps = mesh.unchecked, mesh.undeclaredApps(scope.Project, in)
 	if project != nil {
 		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped}

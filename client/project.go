@@ -62,8 +62,11 @@ func (o LoadOptions) checkProjectName() error {
 
 // sharesDeclarations reports whether the declaration has host blocks, backup targets or an ingress that belong to no project.
 func (d Declaration) sharesDeclarations() bool {
-	in := d.Intents
-	return d.Prefixed && d.Project == nil && (len(in.Hosts)+len(in.BackupTargets) > 0 || in.Ingress != nil)
+	return d.Prefixed && d.Project == nil && hasSharedDeclarations(d.Intents)
+}
+
+func hasSharedDeclarations(in intent.Intents) bool {
+	return len(in.Hosts)+len(in.BackupTargets) > 0 || in.Ingress != nil
 }
 
 // meshForLoad reads the mesh for one call of LoadWith, at most once.

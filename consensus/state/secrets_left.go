@@ -45,7 +45,7 @@ func (ed *secretEditor) markLeftSecrets(before *State, c *PutIntents) {
 			!slices.ContainsFunc(otherProjects, func(other string) bool { return naming.HasPrefix(other, x.Name) })
 		if isOwn && used[x.Name] {
 			next := *x
-			next.LeftBy = apps
+			next.LeftBy, next.Set = apps, c.Set // or it would pass to a project with a shorter prefix
 			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
 		}
 	}

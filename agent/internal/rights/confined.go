@@ -43,7 +43,8 @@ func authorizeUnprivilegedApp(op api.Operator, st *state.State, project string, 
 }
 
 // unchangedPrivilegedApps returns the privileged apps of a confined token that a request declares or keeps as they are. The
-// version of an app stands for its packages, its files and the values of its secrets.
+// version of an app stands for its packages, its files and the values of its secrets. An app that has failed does not count,
+// because the apply would run it again.
 func unchangedPrivilegedApps(op api.Operator, st *state.State, req api.ApplyRequest, apps []intent.App) []string {
 	return slices.DeleteFunc(slices.Clone(op.Privileged), func(name string) bool {
 		stored, _ := st.App(name)
@@ -54,7 +55,8 @@ func unchangedPrivilegedApps(op api.Operator, st *state.State, req api.ApplyRequ
 		if i < 0 {
 			return !slices.Contains(req.Keep, name)
 		}
-		return st.VersionOf(apps[i]) != stored.Version || len(state.Changes(st, state.PutIntents{Intents: intent.Intents{Apps: apps[i : i+1]}})) > 0
+		return stored.TriesAgain() || st.VersionOf(apps[i]) != stored.Version ||
+			len(state.Changes(st, state.PutIntents{Intents: intent.Intents{Apps: apps[i : i+1]}})) > 0
 	})
 }
 

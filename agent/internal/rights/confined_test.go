@@ -23,7 +23,9 @@ func latestWorld(t *testing.T) *statetest.World {
 
 // asOperator stores a token that can write, and returns its holder.
 func asOperator(w *statetest.World, id string, has topology.Rights) Caller {
-	has.Can = topology.CanWrite
+	if len(has.Grants) == 0 {
+		has.Can = topology.CanWrite
+	}
 	token := state.PutToken{ID: id, Terms: &state.TokenTerms{Operator: id, Rights: has}}
 	w.Must(state.Command{PutToken: &token})
 	return holderOf(admit.OperatorOf(w.State, token))
@@ -252,5 +254,20 @@ func TestSettingForbidsRestrictedTokensToReferToOtherProjects(t *testing.T) {
 		check("not confined", false, declare(plain, app("shop", "pay")))
 		check("a rollback", true, ci.checkRollbackTarget(w.State, w.App("shop"), app("shop", "pay")))
 		check("a rollback restores no after", false, ci.checkRollbackTarget(w.State, w.App("shop"), app("shop", "", "pay")))
+	}
+}
+
+func TestTokenWithSeveralLevelsMayGiveItsImageToANewApp(t *testing.T) {
+	w := latestWorld(t)
+	putSet(w, "staging", imageApp("staging-web"))
+	grants := []topology.Grant{{Can: topology.CanWrite, Project: "staging"}, {Can: topology.CanOperate, Project: "prod"}}
+	pipeline := asOperator(w, "ci", topology.Rights{Grants: grants, Confined: true})
+	owner, err := pipeline.At(topology.CanWrite).CheckImageName(w.State, "push", "shop:1")
+	wantRefusal(t, "push", err, "")
+	run := imageApp("any").Run
+	w.Must(state.Command{NameImage: &state.NamedImage{Name: "shop:1", Digest: run.Digest, Layers: run.Layers, Owner: owner}})
+
+	if got := pipeline.At(topology.CanRead).VisibleImages(w.State, admit.ImagesOf(w.State, state.Observations{})); len(got.For) > 0 {
+		t.Errorf("the image is only for %v", got.For)
 	}
 }

@@ -15,7 +15,7 @@ func (c Caller) VisibleImages(state *state.State, all api.Images) api.Images {
 	if !rights.Scoped() {
 		return all
 	}
-	owners := imageOwners(state)
+	owners, asPusher := imageOwners(state), c.At(c.Operator.Highest()).TokenRights(state)
 	all.Images = slices.DeleteFunc(all.Images, func(im api.Image) bool {
 		if im.App != "" {
 			return !c.Rights().Covers(im.App)
@@ -25,7 +25,7 @@ func (c Caller) VisibleImages(state *state.State, all api.Images) api.Images {
 	for name := range all.For {
 		// all.For lists the existing apps that may use an image. Hide that list for other users' images. Also drop it for
 		// the caller's own images, so that it does not exclude apps which the caller is about to create.
-		if owner := owners[name]; !rights.Includes(owner) || owner.Includes(rights) {
+		if owner := owners[name]; !rights.Includes(owner) || owner.Includes(asPusher) {
 			delete(all.For, name)
 		}
 	}

@@ -57,7 +57,8 @@ func (c Caller) CheckSecretChange(st *state.State, verb, project, name string) e
 	}
 	names, request := NamesOf(c.operatorIn(st), st), verb+" secret "+clip.Text(name)
 	secret, exists := state.SecretsOf(st).Get(name)
-	if exists && !names.OwnsSecret(secret) || !exists && !names.mayTake(cmp.Or(project, names.ProjectOf(name)), name) {
+	if project != "" && !names.op.CoversProject(project) ||
+		exists && !names.OwnsSecret(secret) || !exists && !names.mayTake(cmp.Or(project, names.ProjectOf(name)), name) {
 		return c.OutOfScope(request)
 	}
 	for _, use := range names.uses()[name] {

@@ -307,3 +307,25 @@ func TestOneTokenMakesAndDeletesAPreviewForEachBranch(t *testing.T) {
 		expectDenied(t, m, pipeline, "may only", "secret generate shop/admin")
 	})
 }
+
+func TestConfinedTokenDoesNotRerunAPrivilegedJobThatHasFailed(t *testing.T) {
+	onEmptyMesh(t, func(t *testing.T, m *virtual.Mesh) {
+		path := filepath.Join(t.TempDir(), "job.hcl")
+		writeFile(t, path, "app \"migrate\" {\n once = true\n run {\n command = [\"exit\", \"1\"]\n user = \"postgres\"\n }\n restart { limit = 0 }\n}\n")
+		expect(t, m, exitFailed, "has failed", "", "apply -p prod "+path)
+		expectDenied(t, m, loginWithGrants(m, "write:prod"), "change app prod-migrate", "apply -p prod "+path)
+	})
+}
+
+func TestWriterGetsNoSecretOfANeighbourThatIsNewOrDeleted(t *testing.T) {
+	onEmptyMesh(t, func(t *testing.T, m *virtual.Mesh) {
+		writer := loginWithGrants(m, "write:staging")
+		expect(t, m, 0, "", "", "secret generate staging-eu-admin")
+		expectDenied(t, m, writer, "may only", "secret generate --replace staging-eu/admin")
+
+		expect(t, m, 0, "", "", strings.Replace(applyOf(t, "staging-eu", "web", "1", "admin"), "--set", "-p", 1))
+		expect(t, m, 0, "", "", "delete --yes staging-eu")
+		virtual.Sleep(time.Minute)
+		expectDenied(t, m, writer, "may only", "secret delete --yes staging-eu-admin")
+	})
+}
