@@ -150,11 +150,11 @@ func (s *State) WithReleasedVersion(a App, version string) App {
 }
 
 // RollbackChangesVersion reports whether a rollback would give the app another version. It would not if the two versions
-// differ only in values of secrets that are retired.
+// differ only in values of secrets that are obsolete.
 func (s *State) RollbackChangesVersion(app, version string) bool {
 	a, _ := s.App(app)
-	spec, replaced := s.secrets.replaceRetiredValues(s.WithReleasedVersion(a, version), version)
-	return version != a.Version && (!replaced || s.VersionOf(spec) != a.Version)
+	spec, replaced := s.replaceObsoleteValues(s.WithReleasedVersion(a, version), version)
+	return version != a.Version && (replaced == "" || s.VersionOf(spec) != a.Version)
 }
 
 // AppsOfProject returns the apps of a project by name.

@@ -259,9 +259,14 @@ func (s *State) outcomeOf(r StoredRelease) (outcome topology.ReleaseOutcome, rea
 // secret has given it a later version meanwhile, that version counts.
 func (a App) outcomeIn(r StoredRelease, version string) (topology.ReleaseOutcome, string) {
 	rollout, run := a.Rollout, a.Job.Run
+	wentBack := func(h Applied) bool {
+		return h.Index > r.Index && h.Back || h.Outcome == topology.OutcomeRolledBack && (h.Index >= r.Index || h.Version == version)
+	}
 	switch {
-	case a.Version != version && (rollout.Failed == version || r.Outcome == topology.ReleaseFailed):
-		return topology.ReleaseFailed, rollout.Reason
+	case a.Version != version && slices.ContainsFunc(a.History, wentBack):
+		return topology.ReleaseFailed, cmp.Or(rollout.Reason, "it was rolled back")
+	case a.Stopped && a.Stable != a.Version && r.Outcome == topology.ReleaseFailed:
+		return topology.ReleaseFailed, r.Reason // a stop cures nothing
 	case a.Version == "", a.Stopped && !a.AwaitsData, a.Spec.Schedule != "", a.Spec.Once && r.RollbackTo != 0:
 		return topology.ReleaseDone, "" // the release has nothing to wait for
 	case a.Spec.Once && run.Version == a.Version && run.Outcome == topology.RunFailed && a.RestartAt <= run.Index:

@@ -127,7 +127,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *topology.Rejected {
 		return reject(topology.RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, target)
 	}
 
-	next, target, r := ed.state.secrets.resolveRollbackVersion(app, target, c.As)
+	next, target, r := ed.state.resolveRollbackVersion(app, target, c.As)
 	if r != nil {
 		return r
 	}

@@ -249,28 +249,25 @@ func (secrets Secrets) ciphertextBytes() (n int) {
 	return n
 }
 
-// replaceRetiredValues prepares an old app version for a rollback, by swapping its obsolete secret values for the ones now
-// in use. It also reports whether it changed anything. An old database password, for example, would not work, because the
-// database is not rolled back with the app.
-func (secrets Secrets) replaceRetiredValues(a App, version string) (spec intent.App, replaced bool) {
-	spec = withSecretVersions(a.Versions[version], func(name string, version int) int {
-		if secrets.isCurrentOrInUse(name, version) {
-			return version
+// replaceObsoleteValues prepares an old app version for a rollback, by swapping its obsolete secret values for the ones now
+// in use. It returns the name of a secret that it has swapped, or "". An old database password, for example, would not work,
+// because the database is not rolled back with the app.
+//
+// A value is obsolete once it is retired. From WriterLevel on, so is one that a user has replaced by hand, although another app
+// may still have it. The return from an unfinished rollout keeps such a value, because the new one may be what fails.
+func (s *State) replaceObsoleteValues(a App, version string) (spec intent.App, replaced string) {
+	keepsHandSet := s.level >= WriterLevel && (version != a.Stable || !a.NewVersionNotYetStable())
+	spec = withSecretVersions(a.Versions[version], func(name string, old int) int {
+		secret, _ := s.secrets.Get(name)
+		inUse := s.secrets.versionInUse(a, name)
+		replacedByHand := keepsHandSet && secret.Owner() == "" && old != secret.Current && old != inUse
+		if s.secrets.isCurrentOrInUse(name, old) && !replacedByHand {
+			return old
 		}
-		replaced = true
-		return secrets.versionInUse(a, name)
+		replaced = min(cmp.Or(replaced, name), name)
+		return inUse
 	})
 	return spec, replaced
-}
-
-// firstRetiredSecretName returns the name of a secret whose value in spec is retired or deleted, or "".
-func (secrets Secrets) firstRetiredSecretName(spec intent.App) string {
-	for _, name := range slices.Sorted(maps.Keys(spec.Secrets)) {
-		if use := spec.Secrets[name]; !secrets.isCurrentOrInUse(StoredSecret(name, use), use.Version) {
-			return name
-		}
-	}
-	return ""
 }
 
 // versionInUse returns the version of a secret that the app's specification uses, or else the secret's current version.
@@ -284,7 +281,7 @@ func (secrets Secrets) versionInUse(a App, name string) int {
 // version with the present values. This function computes that version's name and stores it in the command.
 func withRollbackVersionName(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
-	if spec, replaced := s.secrets.replaceRetiredValues(s.WithReleasedVersion(a, c.To), cmp.Or(c.To, a.DefaultRollbackVersion())); replaced {
+	if spec, replaced := s.replaceObsoleteValues(s.WithReleasedVersion(a, c.To), cmp.Or(c.To, a.DefaultRollbackVersion())); replaced != "" {
 		c.As = s.VersionOf(spec)
 	}
 	return c
@@ -293,12 +290,12 @@ func withRollbackVersionName(s *State, c Rollback) Rollback {
 // resolveRollbackVersion returns the name of the version that a rollback will really run, which is normally the requested
 // one. If that one uses obsolete secret values, a variant with the current values is used instead. The variant is added to
 // the returned app under substituteVersion.
-func (secrets Secrets) resolveRollbackVersion(a App, requestedVersion, substituteVersion string) (App, string, *topology.Rejected) {
-	spec, replaced := secrets.replaceRetiredValues(a, requestedVersion)
-	if !replaced {
+func (s *State) resolveRollbackVersion(a App, requestedVersion, substituteVersion string) (App, string, *topology.Rejected) {
+	spec, replaced := s.replaceObsoleteValues(a, requestedVersion)
+	if replaced == "" {
 		return a, requestedVersion, nil
 	}
-	if r := secrets.checkVersionsExist(spec); r != nil {
+	if r := s.secrets.checkVersionsExist(spec); r != nil {
 		return a, requestedVersion, r
 	}
 	switch {
@@ -307,7 +304,7 @@ func (secrets Secrets) resolveRollbackVersion(a App, requestedVersion, substitut
 	case substituteVersion == a.Version:
 		return a, requestedVersion, reject(topology.RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; "+
 			"run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
-			a.Spec.Name, requestedVersion, secrets.firstRetiredSecretName(a.Versions[requestedVersion]))
+			a.Spec.Name, requestedVersion, replaced)
 	}
 
 	a.Versions = maps.Clone(a.Versions)

@@ -135,12 +135,21 @@ func findRollbackTarget(st *state.State, set string, apps []state.App, number in
 	case p.Releases[last].RollbackTo != 0:
 		return findRelease(p, set, p.Releases[last].RollbackTo)
 	}
-	for _, r := range slices.Backward(p.Releases[:last]) {
-		if r.Outcome == topology.ReleaseDone {
+	for i, r := range slices.Backward(p.Releases[:last]) {
+		if r.Outcome == topology.ReleaseDone && !wasAppRolledBackBetween(apps, r, p.Releases[i+1]) {
 			return r, nil
 		}
 	}
 	return state.StoredRelease{}, api.Errorf(api.CodeRejected, "rollback %s: no earlier release has succeeded; choose one with --to (ganglion history %[1]s)", set)
+}
+
+// wasAppRolledBackBetween reports whether a user has taken a single app back from a release, before the next one began.
+func wasAppRolledBackBetween(apps []state.App, release, next state.StoredRelease) bool {
+	return slices.ContainsFunc(apps, func(app state.App) bool {
+		return slices.ContainsFunc(app.History, func(h state.Applied) bool {
+			return h.Back && release.Index != 0 && release.Index < h.Index && h.Index < next.Index
+		})
+	})
 }
 
 // versionsBeforeLastApply stands in for a release if none has updated an app yet, as in a mesh just upgraded from 0.6. The
@@ -251,12 +260,26 @@ func (p *projectRollback) earlierSecrets() (versions map[string]int, risks []api
 	return versions, risks
 }
 
+// migrationRisks returns a risk for each one-shot job that has had another version since the target, even if it is pruned by now.
 func (p *projectRollback) migrationRisks() (risks []api.Risk) {
+	jobs := map[string]bool{}
 	for _, kept := range p.kept {
 		if kept.Why == api.KeptOneShot {
-			risks = append(risks, api.NewRisks(api.RiskMigration, kept.App,
-				"job "+kept.App+" has changed since that release, and may have migrated data that the earlier versions cannot read")...)
+			jobs[kept.App] = true
 		}
+	}
+	for _, r := range p.project.Releases {
+		for name, released := range r.Apps { // order does not matter
+			spec, _ := p.state.DeclarationIn(p.project, r, name)
+			if spec.Once && p.target.Number != 0 && r.Number > p.target.Number && released.Version != p.target.Apps[name].Version {
+				jobs[name] = true
+			}
+		}
+	}
+
+	for _, job := range slices.Sorted(maps.Keys(jobs)) {
+		risks = append(risks, api.NewRisks(api.RiskMigration, job,
+			"job "+job+" has changed since that release, and may have migrated data that the earlier versions cannot read")...)
 	}
 	return risks
 }

@@ -128,3 +128,90 @@ func TestNoteDefaultsToTheCommit(t *testing.T) {
 		expect(t, m, 0, "-dirty Sell [2Jhats", "", "history shop")
 	})
 }
+
+// webRelease declares shop-web with a version, beside other apps. A version that begins with "bad" does not start.
+func webRelease(t *testing.T, version string, others ...intent.App) string {
+	web := virtual.App("shop-web", 1)
+	web.Run.Env, web.Update.HealthyFor = map[string]string{"V": version}, intent.Second
+	web.Secrets = map[string]intent.Secret{"shop-password": {}}
+	if strings.HasPrefix(version, "bad") {
+		web.Run.Command = []string{"exit", "1"}
+	}
+	return mustJSON(t, intent.Intents{Apps: append(others, web)})
+}
+
+func onMeshWithPassword(t *testing.T, test func(*testing.T, *virtual.Mesh)) {
+	onEmptyMesh(t, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "", "first", "secret set shop-password")
+		test(t, m)
+	})
+}
+
+const applyShop = "apply - --set shop --prune"
+
+func TestRollbackKeepsASecretThatWasReplacedByHand(t *testing.T) {
+	onMeshWithPassword(t, func(t *testing.T, m *virtual.Mesh) {
+		report := virtual.App("shop-report", 1)
+		report.Count, report.Schedule, report.Run.Command = nil, "@yearly", []string{"exit", "0"}
+		report.Secrets = map[string]intent.Secret{"shop-password": {}}
+		expect(t, m, 0, "", webRelease(t, "1", report), applyShop)
+		expect(t, m, 0, "", "", "restart shop-report") // its proved version keeps the first value in use
+		expect(t, m, 0, "", "second", "secret set shop-password")
+		expect(t, m, 0, "", webRelease(t, "2", report), applyShop)
+
+		expect(t, m, 0, "returns to release 1", "", "rollback shop")
+		wantPassword(t, m, "second", "shop-web")
+	})
+}
+
+func TestRollbackSkipsAReleaseThatAUserHasTakenBack(t *testing.T) {
+	onMeshWithPassword(t, func(t *testing.T, m *virtual.Mesh) {
+		expect(t, m, 0, "", webRelease(t, "1"), applyShop)
+		expect(t, m, 0, "", webRelease(t, "buggy"), applyShop)
+		expect(t, m, 0, "", "", "rollback shop-web")
+		expect(t, m, 0, "", webRelease(t, "3"), applyShop)
+		expect(t, m, 0, "returns to release 1", "", "rollback shop")
+	})
+}
+
+func TestOutcomeOfAReleaseFollowsItsApps(t *testing.T) {
+	type step struct{ stdin, line string }
+	for name, c := range map[string]struct {
+		steps []step
+		want  topology.ReleaseOutcome
+	}{
+		"a new secret during a bad rollout": {[]step{
+			{webRelease(t, "1"), applyShop}, {webRelease(t, "bad"), applyShop + " --detach"}, {"second", "secret set shop-password"},
+		}, topology.ReleaseFailed},
+		"a new secret after a bad rollout": {[]step{
+			{webRelease(t, "1"), applyShop}, {webRelease(t, "bad"), applyShop}, {"second", "secret set shop-password"},
+		}, topology.ReleaseFailed},
+		"a new secret during a good rollout": {[]step{
+			{webRelease(t, "1"), applyShop}, {webRelease(t, "2"), applyShop + " --detach"}, {"second", "secret set shop-password"},
+		}, topology.ReleaseDone},
+		"the stop of a held app": {[]step{{webRelease(t, "bad"), applyShop}, {"", "stop shop-web"}}, topology.ReleaseFailed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMeshWithPassword(t, func(t *testing.T, m *virtual.Mesh) {
+				for _, s := range c.steps {
+					onMesh(t, m, s.stdin, strings.Fields(s.line)...)
+				}
+				virtual.Sleep(5 * time.Minute)
+				if list, err := clientOf(m).Releases(t.Context(), "shop"); err != nil || list[0].Outcome != c.want {
+					t.Errorf("%+v, %v", list, err)
+				}
+			})
+		})
+	}
+}
+
+func TestRollbackOverAPrunedMigrationIsARisk(t *testing.T) {
+	onMeshWithPassword(t, func(t *testing.T, m *virtual.Mesh) {
+		migrate := virtual.App("shop-migrate", 1)
+		migrate.Count, migrate.Once, migrate.Run.Command = nil, true, []string{"exit", "0"}
+		for _, release := range []string{webRelease(t, "1"), webRelease(t, "2", migrate), webRelease(t, "3")} {
+			expect(t, m, 0, "", release, applyShop)
+		}
+		expect(t, m, 1, "say --accept migration", "", "rollback shop --to 1")
+	})
+}
