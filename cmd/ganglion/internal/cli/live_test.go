@@ -87,7 +87,7 @@ func TestLivePlanShowsTheEffectOfAHostLoss(t *testing.T) {
 		expect(t, m, 0, reason, "", "why worker")
 		expect(t, m, 0, reason, "", "status")
 		expect(t, m, 0, reason, "", "status worker")
-		expect(t, m, 0, "infra  steady  1", "", "live list")
+		expect(t, m, 0, "infra    steady  1", "", "live list")
 		expect(t, m, 0, "lowered the count to 2: host h2 is lost", "", "live show infra")
 		first := fmt.Sprint(decoded[api.LiveStatus](t, m, "live show infra -o json").Decisions[0].Index)
 		if run := decoded[api.LiveRun](t, m, "live show infra "+first); len(run.View.Hosts) != 3 || run.Output.Apps[0].Copies() != 3 {
