@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/naming"
 )
 
 // Limits of the record of a project.
@@ -208,9 +209,10 @@ func (s *State) CheckProjectForm(project string, prefixed bool, declared []inten
 		return nil
 	}
 
-	// The output of show, and a Compose file that a command of 0.6 sends, have the prefixed names already.
+	// Names that have the prefix already are harmless, as in the output of show, or in a Compose file that a command of 0.6 sends.
 	for _, spec := range declared {
-		if owner, _ := s.SetOf(spec.Name); s.Project(project).Prefixed && owner != project && spec.Service == "" {
+		owner, _ := s.SetOf(spec.Name)
+		if s.Project(project).Prefixed && owner != project && spec.Service == "" && !naming.HasPrefix(project, spec.Name) {
 			return reject(topology.RejectConflict, "apply project %s: it was made with -p or from Compose, so the names of its apps have its prefix, "+
 				"and %s would get none; apply it with -p %[1]s, or choose another project", Clip(project), spec.Name)
 		}

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/oklog/ulid/v2"
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/events"

@@ -215,3 +215,16 @@ func TestRollbackOverAPrunedMigrationIsARisk(t *testing.T) {
 		expect(t, m, 1, "say --accept migration", "", "rollback shop --to 1")
 	})
 }
+
+func TestProjectRefusesTheOtherFormOfNames(t *testing.T) {
+	onEmptyMesh(t, func(t *testing.T, m *virtual.Mesh) {
+		withPrefix := func(line string) string { return strings.Replace(line, "--set", "-p", 1) }
+		expect(t, m, 0, "", "", applyOf(t, "tools", "mail", "1", ""))
+		expect(t, m, 1, "apply it with --set tools", "", withPrefix(applyOf(t, "tools", "mail", "1", "")))
+
+		expect(t, m, 0, "", "", withPrefix(applyOf(t, "shop", "web", "1", "")))
+		expect(t, m, 1, "apply it with -p shop", "", applyOf(t, "shop", "web", "1", ""))
+		expect(t, m, 0, "", "", applyOf(t, "shop", "shop-cron", "1", ""))
+		wantApps(t, m, "tools/mail shop/shop-cron shop/shop-web")
+	})
+}
