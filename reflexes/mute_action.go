@@ -33,7 +33,7 @@ func (inst *ruleInstance) holdsBack(other *ruleInstance) bool {
 // findMutingRule returns the name of a rule that mutes the next step of an instance, or "". Notifications are never muted.
 func (sg *safeguards) findMutingRule(now Uptime, inst *ruleInstance) string {
 	step := inst.currentStep()
-	if inst.target.Scope != ScopeUnit && len(inst.rule.units) == 0 || step.op.class == ClassTell {
+	if !inst.concernsUnits() || step.op.class == ClassTell {
 		return ""
 	}
 

@@ -16,10 +16,18 @@ func (e *Engine) syncRestartCount(now Uptime, unit Target) {
 	e.agenda.queueReadersOf(count)
 }
 
+// concernsUnits reports whether the instance is about a unit, or acts on one.
+func (inst *ruleInstance) concernsUnits() bool {
+	return inst.target.Scope == ScopeUnit || len(inst.rule.units) > 0
+}
+
 // countUnitRestarts counts the restarts of units in the step that an instance has just taken. A restart that failed counts too.
 func (e *Engine) countUnitRestarts(now Uptime, inst *ruleInstance) {
+	if !inst.concernsUnits() || inst.targetAbsent {
+		return
+	}
 	for _, action := range inst.currentStep().Actions(inst.target) {
-		if count := e.variables[variableKey{UnitRestarts10m, action.On}]; count != nil && action.Do.Op == "restart" && !inst.targetAbsent {
+		if count := e.variables[variableKey{UnitRestarts10m, action.On}]; count != nil && action.Do.Op == "restart" {
 			count.window.add(now, 1)
 			count.observedAt = now
 			e.agenda.queueReadersOf(count)
