@@ -36,7 +36,8 @@ var watchdogs = []struct{ name, user, script, variable, want string }{
 	{"pipe", "", "crul localhost | grep -q ok", "sense.error", `"/bin/sh: 1: crul: not found"`},
 	{"forbidden", "", "/etc/passwd", "sense.error", `"/bin/sh: 1: /etc/passwd: Permission denied"`},
 	{"killed", "", "kill -KILL $$", "sense.error", `"it was ended by a signal: signal: killed"`},
-	{"stranger", "bob", "true", "sense.error", `"run as user \"bob\": no such user; create it on this host or leave user out"`},
+	{"stranger", "bob", "true", "sense.error", `"run as user \"bob\": no such user, or no answer from the user directory (extrausers); ` +
+		`check the name and the directory server, and create the user only if the directory lacks it"`},
 	{"lost", "", "until test -e /tmp/go; do touch /tmp/waiting; sleep 0.2; done", "sense.ok", "true"},
 }
 

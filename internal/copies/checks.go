@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
@@ -201,6 +202,8 @@ func (c *healthChecker) probeOnce(instanceCtx context.Context, p probe) workload
 		return workload.Probed{Outcome: workload.Passed, Took: time.Since(begun)}
 	case err == nil:
 		return workload.Probed{Outcome: workload.Passed}
+	case errors.Is(err, accounts.ErrNoAnswer): // a restart would end a working copy, which could not start again
+		return workload.Probed{Outcome: workload.Skipped, Why: err.Error()}
 	}
 
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)

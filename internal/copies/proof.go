@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/dumpfile"
@@ -183,7 +184,11 @@ func (r *runner) sandboxProof() {
 
 	// Set USER, HOME and the other login variables, which containers lack but programs such as mariadb-install-db need. The
 	// default home directory is not writable in the container, so use /tmp.
-	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
+	user, err := accounts.LookupLocal(spec.User)
+	if err != nil {
+		user = accounts.User{Name: spec.User, Home: "/tmp"}
+	}
+	*spec = program.LoginOf(user, r.id, "/tmp").AddTo(*spec)
 
 	if r.proof.packageDir = spec.Package; spec.Package != "" {
 		spec.Container.Groups = []string{strconv.Itoa(proofGroup)}

@@ -14,11 +14,13 @@ import (
 type Outcome int
 
 // The values of Outcome. Unknown is an inconclusive probe, such as a timeout on a starved host. It counts as neither a pass
-// nor a failure, unless probes have been inconclusive for a whole minute (maxInconclusive).
+// nor a failure, unless probes have been inconclusive for a whole minute (maxInconclusive). Skipped is a probe that could not
+// start, for a reason that no restart of the copy would fix. It never counts.
 const (
 	Passed Outcome = iota
 	Failed
 	Unknown
+	Skipped
 )
 
 const (
@@ -116,6 +118,12 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 		return
 	}
 	c.inFlight, c.timedOut = false, result.Timeout
+	if result.Outcome == Skipped {
+		if c.due = now.Add(p.Every); !c.passed && !h.adopted {
+			c.reason = p.Name + ": " + result.Why
+		}
+		return
+	}
 	c.tries++
 	if result.Outcome == Passed {
 		c.recordTimelyAnswer(now, result.Took)

@@ -39,6 +39,21 @@ func TestFailuresCountOnlyPastTheGraceAndInARow(t *testing.T) {
 	h.recordProbeResult(at(16*time.Second), Probed{Check: 7, Outcome: Failed, Why: "no such check"}) // must not panic
 }
 
+func TestSkippedProbesNeverCount(t *testing.T) {
+	h := newHealthTracker(epoch, oneCheck(1, 0), false)
+	h.recordProbeResult(epoch, Probed{Outcome: Skipped})
+	if h.isReady(epoch) {
+		t.Fatal("a copy is ready without a probe")
+	}
+	h.recordProbeResult(epoch, Probed{Outcome: Passed})
+	for now := epoch; now.Before(epoch.Add(3 * maxInconclusive)); now = now.Add(time.Second) {
+		h.recordProbeResult(now, Probed{Outcome: Skipped})
+		if _, bad := h.failingCheck(); bad || !h.isReady(now) || len(h.takeDueChecks(now.Add(time.Second))) != 1 {
+			t.Fatalf("after %v: %+v", now.Sub(epoch), h.checks[0])
+		}
+	}
+}
+
 func TestACheckIsProbedOneAtATime(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(1, 0), false)
 	if got := h.takeDueChecks(epoch); len(got) != 1 {

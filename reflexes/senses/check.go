@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -72,7 +73,7 @@ func newExecProbe(c intent.Check, t Target) (Probe, error) {
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil {
+		if ctx.Err() != nil && !errors.Is(err, accounts.ErrNoAnswer) {
 			return shortenError(ctx.Err())
 		}
 		if line := firstLine(out); line != "" {

@@ -90,7 +90,7 @@ func (t *Prover) proveBackup(
 		req.Assignment.Spec, result.FilesOnly = scratchcopy.ForFileTest(order.Assignment.Spec), whyAppIsNotStarted(order)
 	}
 	if order.Assignment.Spec.Run.Image == "" {
-		if req.HostBinds, err = container.WriteHostImage(req.HostImage, t.cfg.Hidden); err != nil {
+		if req.HostBinds, err = container.WriteHostImage(ctx, req.HostImage, req.Assignment.Spec.Run.User, t.cfg.Hidden); err != nil {
 			return result, err
 		}
 	}

@@ -3,6 +3,7 @@
 package container
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/spec/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -36,8 +38,8 @@ func FindSocketInSystemDirs() string {
 
 // WriteHostImage prepares a container sandbox for a program that is installed on the host. It writes an almost empty image
 // to dir. It returns read-only bind mounts of the host's system directories, such as /usr and /etc. The callback gets each
-// system directory, and returns the subdirectories to hide.
-func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (binds []workload.Bind, err error) {
+// system directory, and returns the subdirectories to hide. The image has the host's accounts, and user if only a directory has it.
+func WriteHostImage(ctx context.Context, dir, user string, hidden func(path string) ([]string, error)) (binds []workload.Bind, err error) {
 	root := filepath.Join(dir, image.RootDir)
 	err = errors.Join(os.MkdirAll(root, 0o755), os.Chmod(root, 0o755))
 	const open = fs.ModeSticky | 0o777
@@ -56,11 +58,25 @@ func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (bin
 		}
 	}
 
-	passwd, _ := os.ReadFile("/etc/passwd") // if this fails, the start later reports that the user is not found
-	group, _ := os.ReadFile("/etc/group")
-	about, _ := json.Marshal(image.Unpacked{Accounts: image.Accounts{Passwd: string(passwd), Group: string(group)}}) // cannot fail: the value holds only strings
+	about, _ := json.Marshal(image.Unpacked{Accounts: hostAccounts(ctx, user)}) // cannot fail: the value holds only strings
 	if err = errors.Join(err, os.WriteFile(filepath.Join(dir, image.AboutFile), about, 0o644)); err != nil {
 		return nil, fmt.Errorf("make an image of the host: %w", err)
 	}
 	return binds, nil
+}
+
+// hostAccounts returns the host's /etc/passwd and /etc/group, with entries for a user that only a directory has. If a lookup
+// fails, the start later reports that the user is not found.
+func hostAccounts(ctx context.Context, user string) image.Accounts {
+	passwd, _ := os.ReadFile("/etc/passwd")
+	group, _ := os.ReadFile("/etc/group")
+	if _, err := accounts.LookupLocal(user); err != nil && user != "" {
+		if u, err := accounts.Lookup(ctx, user); err == nil {
+			passwd = fmt.Appendf(passwd, "\n%s:x:%d:%d::%s:\n", u.Name, u.UID, u.GID, u.Home)
+			for _, gid := range u.Groups {
+				group = fmt.Appendf(group, "\n%d:x:%[1]d:%s\n", gid, u.Name)
+			}
+		}
+	}
+	return image.Accounts{Passwd: string(passwd), Group: string(group)}
 }

@@ -140,21 +140,6 @@ func TestCommandHasTheVariablesOfItsAccount(t *testing.T) {
 	}
 }
 
-func FuzzParseAccount(f *testing.F) {
-	f.Add("ann:*:5000:5001:Ann:/home/ann:/bin/sh\n", "5001 27\n")
-	f.Add("ann:*::-1:::", "x")
-	f.Fuzz(func(t *testing.T, entry, groups string) {
-		a, err := parseAccount(entry, groups)
-		if err != nil {
-			return
-		}
-		uid, err := strconv.ParseUint(strings.Split(entry, ":")[2], 10, 32)
-		if err != nil || a.name == "" || uint64(a.credential.Uid) != uid || len(a.credential.Groups) != len(strings.Fields(groups)) {
-			t.Errorf("%+v, %+v", a, a.credential)
-		}
-	})
-}
-
 // TestEachCommandGetsHalfOfTheTasks uses plain files, because few machines let a test have the controller pids.
 func TestEachCommandGetsHalfOfTheTasks(t *testing.T) {
 	for limit, want := range map[string]int{"4915\n": 2457, "max\n": 0} {

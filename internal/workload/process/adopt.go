@@ -242,6 +242,10 @@ func (a *copyAdopter) registerAdoptedCopies() ([]workload.Handle, error) {
 		s.mu.Unlock()
 	}
 
+	// A directory server that hangs must not hold up the agent. A copy whose user is unknown now is prepared at its next start.
+	lookups, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+
 	var hs []workload.Handle
 	for _, id := range slices.SortedFunc(maps.Keys(a.byID), workload.CopyID.Compare) {
 		h := a.byID[id]
@@ -253,7 +257,7 @@ func (a *copyAdopter) registerAdoptedCopies() ([]workload.Handle, error) {
 		s.mu.Lock()
 		s.live = h
 		s.latest.Store(&h.inst)
-		if p, err := a.d.prepare(h.inst.Spec, a.d.out.Reopen); err == nil {
+		if p, err := a.d.prepare(lookups, h.inst.Spec, a.d.out.Reopen); err == nil {
 			s.prep = p
 			if h.group.cg != nil && p.cg != nil && h.group.cg.Path == p.cg.Path {
 				h.group.cg.Close()

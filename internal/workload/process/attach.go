@@ -16,7 +16,7 @@ import (
 // Attach implements workload.Attacher. The command runs as a health check does, but with its own resource limits, which
 // equal the copy's.
 func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
-	p, err := d.prepareCheck(spec, c.Argv)
+	p, err := d.prepareCheck(ctx, spec, c.Argv)
 	if err != nil {
 		return workload.Exit{}, err
 	}

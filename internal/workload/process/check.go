@@ -27,7 +27,7 @@ const (
 // Exec implements workload.Driver. The command gets its own session, its own NonceVar value and, if available, its own
 // cgroup. Killing the command therefore never affects the copy. The copy's resource limits do not apply to it.
 func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([]byte, error) {
-	p, err := d.prepareCheck(spec, argv)
+	p, err := d.prepareCheck(ctx, spec, argv)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	return <-out, err
 }
 
-func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*preparedStart, error) {
+func (d *Driver) prepareCheck(ctx context.Context, spec workload.Spec, argv []string) (*preparedStart, error) {
 	if len(argv) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
@@ -65,8 +65,8 @@ func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*preparedStart
 	if spec.Container != nil {
 		err = prepareImage(d, p)
 		p.argv = spec.ExpandSecretsInArgs(argv)
-	} else if p.user, err = d.account(spec); err == nil {
-		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
+	} else if p.user, err = d.account(ctx, spec); err == nil {
+		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec, p.user)
 		err = p.resolveCommand(d.dirs.copyDir(spec.ID))
 	}
 	if err != nil {

@@ -62,7 +62,11 @@ func TestCopyStartsInACleanEnvironment(t *testing.T) {
 	if own, _ := os.ReadFile("/proc/self/status"); strings.Contains(string(own), "NoNewPrivs:\t1") {
 		t.Error("the agent itself was confined")
 	}
-	want := append(d.environ(s), "GANGLION_START=1", roleVar+"=look", "GODEBUG=containermaxprocs=0,updatemaxprocs=0")
+	user, err := d.account(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := append(d.environ(s, user), "GANGLION_START=1", roleVar+"=look", "GODEBUG=containermaxprocs=0,updatemaxprocs=0")
 	for _, kv := range l.Env {
 		if !slices.Contains(want, kv) && !strings.HasPrefix(kv, NonceVar+"="+d.tag+"-") {
 			t.Errorf("environment has %q", kv)

@@ -219,7 +219,7 @@ func (d *Driver) FilesOwner(spec workload.Spec) (uid, gid int, err error) {
 	if spec.Container != nil { // root owns the directory of a copy that runs an image; see container.Host.Prepare
 		return 0, 0, nil
 	}
-	a, err := d.account(spec)
+	a, err := d.account(context.Background(), spec)
 	if err != nil || a == nil {
 		return os.Getuid(), os.Getgid(), err
 	}

@@ -138,7 +138,7 @@ func TestCopiesAreAdoptedAfterTheDataDirMoves(t *testing.T) {
 func TestHealthCheckProcessIsNeverAdoptedAsTheAppsProcess(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := sleeper("web", 5)
-	p, err := d.prepare(s, d.out.Open)
+	p, err := d.prepare(t.Context(), s, d.out.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

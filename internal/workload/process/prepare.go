@@ -63,7 +63,7 @@ func (p *preparedStart) close() {
 type openOutput func(workload.CopyID, output.FileOwner) (stdout, stderr *os.File, err error)
 
 // prepare makes the directories, output files, cgroup and record that all starts of spec share.
-func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *preparedStart, err error) {
+func (d *Driver) prepare(ctx context.Context, spec workload.Spec, open openOutput) (p *preparedStart, err error) {
 	p = &preparedStart{spec: cloneSpec(spec), neverStarted: true}
 	defer func() {
 		if err != nil {
@@ -77,7 +77,7 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *preparedStart,
 	if spec.Container != nil {
 		err = prepareImage(d, p)
 	} else {
-		err = prepareProgram(d, p)
+		err = prepareProgram(ctx, d, p)
 	}
 	if err != nil {
 		return p, err
@@ -97,26 +97,26 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *preparedStart,
 }
 
 // prepareProgram fills in a prepared start for a spec without an image, whose program is on the host or in an app package.
-func prepareProgram(d *Driver, p *preparedStart) (err error) {
+func prepareProgram(ctx context.Context, d *Driver, p *preparedStart) (err error) {
 	spec := p.spec
 	if len(spec.Command) == 0 {
 		return &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
-	if p.user, err = d.account(spec); err != nil {
+	if p.user, err = d.account(ctx, spec); err != nil {
 		return err
 	}
 
 	if err = program.CheckVolumes(spec, d.cfg.Dir, d.isRoot); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err = program.ChownNewBindDirs(spec); err != nil {
+	if err = program.ChownNewBindDirs(spec, p.user.hostUser()); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
 		return fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
 
-	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
+	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec, p.user)
 	if err = program.StatDir(spec.ToHostPath(p.dir)); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
@@ -125,12 +125,9 @@ func prepareProgram(d *Driver, p *preparedStart) (err error) {
 
 // environ returns a copy's environment, with the login variables and the secrets, but without the variables that differ
 // from start to start.
-func (d *Driver) environ(spec workload.Spec) []string {
-	name := spec.User
-	if !d.isRoot {
-		name = strconv.Itoa(os.Geteuid())
-	}
-	return environForAllStarts(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
+func (d *Driver) environ(spec workload.Spec, user *account) []string {
+	login := program.LoginOf(user.hostUser(), spec.ID, d.dirs.copyDir(spec.ID))
+	return environForAllStarts(spec, login.AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
 }
 
 // environForAllStarts returns the variables that all starts share: env with the secrets of spec, and
@@ -240,7 +237,7 @@ func (d *Driver) replacePreparedStart(ctx context.Context, s *copyState, spec wo
 		return fmt.Errorf("start %s: %w", spec.ID, err)
 	}
 
-	p, err := d.prepare(spec, d.out.Open)
+	p, err := d.prepare(ctx, spec, d.out.Open)
 	if err != nil {
 		return err
 	}

@@ -224,7 +224,7 @@ func TestLeaseExpiresWithoutAgent(t *testing.T) {
 func TestOrphanedLeaseKeeperExitsAndDoesNotBlockTheNextStart(t *testing.T) {
 	d := fresh(t, Config{})
 	s := leasedShell(1, "exec sleep 1000", time.Hour)
-	p, err := d.prepare(s, d.out.Open)
+	p, err := d.prepare(t.Context(), s, d.out.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
@@ -155,8 +156,12 @@ func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, specReconstructed 
 		return int(uid) == os.Geteuid()
 	}
 	if spec.User != "" {
-		a, err := lookupAccount(spec.User)
-		return err == nil && a.uid == uid
+		if u, err := accounts.LookupLocal(spec.User); err == nil {
+			return u.UID == uid
+		}
+		// The server of a user from a directory may be down, and the copy must not start twice then.
+		owner, ok := dirOwner(d.dirs.copyDir(spec.ID))
+		return ok && owner == uid
 	}
 
 	if owner, ok := dirOwner(d.dirs.copyDir(spec.ID)); ok && owner != 0 && owner != uid {

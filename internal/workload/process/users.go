@@ -3,11 +3,14 @@
 package process
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"syscall"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
@@ -16,7 +19,8 @@ import (
 // account is the user that a copy runs as; nil is the agent's own user.
 type account struct {
 	uid, gid uint32
-	groups   []uint32 // supplementary groups; nil skips setgroups, as ConfineThread has dropped them all
+	groups   []uint32      // supplementary groups; nil skips setgroups, as ConfineThread has dropped them all
+	named    accounts.User // zero for a private user
 }
 
 func (a *account) credential() *syscall.Credential {
@@ -41,7 +45,7 @@ func (a *account) launcherThreadIndex() int {
 	return confined
 }
 
-func (d *Driver) account(spec workload.Spec) (*account, error) {
+func (d *Driver) account(ctx context.Context, spec workload.Spec) (*account, error) {
 	switch {
 	case spec.User == "" && !d.isRoot:
 		return nil, nil
@@ -52,32 +56,20 @@ func (d *Driver) account(spec workload.Spec) (*account, error) {
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf(
 			"run as user %q: this agent is not root and runs copies as itself; leave run.user out", spec.User)}
 	}
-	a, err := lookupAccount(spec.User)
+	u, err := program.LookupUser(ctx, spec)
 	if err != nil {
-		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf(
-			"run as user %q: %w; create it on this host or leave run.user out", spec.User, err)}
-	}
-	return a, nil
-}
-
-func lookupAccount(name string) (*account, error) {
-	u, err := program.LookupUser(name)
-	if err != nil {
-		return nil, errors.New("no such user")
-	}
-	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
-	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)
-	ids, err3 := u.GroupIds()
-	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
-	a := &account{uid: uint32(uid), gid: uint32(gid), groups: []uint32{}}
-	for _, id := range ids {
-		if g, err := strconv.ParseUint(id, 10, 32); err == nil {
-			a.groups = append(a.groups, uint32(g))
-		}
+	return &account{uid: u.UID, gid: u.GID, groups: u.Groups, named: u}, nil
+}
+
+// hostUser returns the account of the host that the copy runs as. It is zero for a private user.
+func (a *account) hostUser() accounts.User {
+	if a == nil {
+		self, _ := accounts.LookupLocal(strconv.Itoa(os.Geteuid())) // a uid without an account gets the login of a private user
+		return self
 	}
-	return a, nil
+	return a.named
 }
 
 // explainStartError returns a clear error for a failed start.

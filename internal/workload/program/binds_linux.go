@@ -6,10 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
@@ -233,31 +233,18 @@ func OpenBindSourceDir(b workload.Bind) (dir *os.File, hasDefaultOwner bool, err
 // ChownNewBindDirs chowns newly created bind mount directories to the copy's user, so that the copy can write to them. It affects
 // only writable binds with the Fill option whose directory is still owned by root with mode 0755. It is for copies that do
 // not run in a container.
-func ChownNewBindDirs(spec workload.Spec) error {
+func ChownNewBindDirs(spec workload.Spec, owner accounts.User) error {
 	for _, b := range spec.Binds {
 		if !b.Fill || b.ReadOnly || spec.User == "" {
 			continue
 		}
 		dir, unowned, err := OpenBindSourceDir(b)
 		if unowned {
-			err = chownTo(dir, spec.User)
+			err = dir.Chown(int(owner.UID), int(owner.GID))
 		}
 		if dir.Close(); err != nil {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
 		}
 	}
 	return nil
-}
-
-func chownTo(f *os.File, name string) error {
-	u, err := LookupUser(name)
-	if err != nil {
-		return err
-	}
-	uid, err1 := strconv.Atoi(u.Uid)
-	gid, err2 := strconv.Atoi(u.Gid)
-	if err := errors.Join(err1, err2); err != nil {
-		return err
-	}
-	return f.Chown(uid, gid)
 }

@@ -1,38 +1,45 @@
 package program
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"maps"
-	"os/user"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 // Login is the user of a copy, as HOME, USER and LOGNAME show it.
 type Login struct{ Name, Home string }
 
-// LoginOf looks up a user of the host by name or uid, and returns its name and home directory. If the name is empty or
-// unknown, it returns the user that ganglion generates for the app, such as gl-web, with copyDir as home.
-func LoginOf(name string, id workload.CopyID, copyDir string) Login {
-	if name != "" {
-		if u, err := LookupUser(name); err == nil {
-			return Login{Name: u.Username, Home: u.HomeDir}
-		}
+// LoginOf returns the login of a user of the host. For the zero User it returns the user that ganglion generates for the app,
+// such as gl-web, with copyDir as home.
+func LoginOf(u accounts.User, id workload.CopyID, copyDir string) Login {
+	if u.Name == "" {
+		return Login{Name: PrivateUser(id.App), Home: copyDir}
 	}
-	return Login{Name: PrivateUser(id.App), Home: copyDir}
+	return Login{Name: u.Name, Home: u.Home}
 }
 
-// LookupUser finds a user of the host by name or number.
-func LookupUser(name string) (*user.User, error) {
-	if u, err := user.Lookup(name); err == nil {
-		return u, nil
+// LookupUser finds the user of the host that a spec names. It returns the zero User if the spec names none.
+func LookupUser(ctx context.Context, spec workload.Spec) (accounts.User, error) {
+	if spec.User == "" {
+		return accounts.User{}, nil
 	}
-	return user.LookupId(name)
+	u, err := accounts.Lookup(ctx, spec.User)
+	if err != nil {
+		return u, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("run as user %q: %w; %s", spec.User, err, accounts.Remedy(err, "run.user"))}
+	}
+	return u, nil
 }
 
-// AddTo returns spec with HOME, USER and LOGNAME in its Env. Declared values win.
+// AddTo returns spec with HOME, USER and LOGNAME in its Env. Declared values win. The zero Login adds nothing.
 func (l Login) AddTo(spec workload.Spec) workload.Spec {
+	if l.Name == "" {
+		return spec
+	}
 	env := map[string]string{"HOME": l.Home, "USER": l.Name, "LOGNAME": l.Name}
 	maps.Copy(env, spec.Env)
 	spec.Env = env

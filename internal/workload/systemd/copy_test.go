@@ -70,7 +70,7 @@ func TestCopyGetsOnlyTheDocumentedEnvironmentVariables(t *testing.T) {
 	h := start(t, d, s, 7)
 	nextExit(t, h)
 	path, _ := d.out.Paths(s.ID)
-	want := d.dirs.lookupUserAndHome(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
+	want := d.dirs.localLogin(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
 	var b []byte
 	waittest.Until(t, "the collector has the output", func() bool {
 		b, _ = os.ReadFile(path)

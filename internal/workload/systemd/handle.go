@@ -164,7 +164,7 @@ func (h *handle) setCurrentProcess(p processID, startNumber int) {
 	}
 	// Write the next value of the start counter, GANGLION_START, to the environment file now. systemd may restart the copy
 	// without involving the agent.
-	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.lookupUserAndHome(h.spec), startNumber+1)); err != nil {
+	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.localLogin(h.spec), startNumber+1)); err != nil {
 		h.d.log.Warn("environment of the next start", "unit", h.unit, "error", err)
 	}
 }

@@ -9,17 +9,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
-// checkUser looks up a named user, so that a missing one gets a clear error.
-func checkUser(name string) error {
-	if name == "" {
-		return nil
-	}
-	if _, err := program.LookupUser(name); err != nil {
-		return fmt.Errorf("run as user %q: no such user; create it on this host or leave run.user out", name)
-	}
-	return nil
-}
-
 // Exit statuses that PID 1 gives a process which it could not set up; the
 // program never ran. They are those of systemd.exec(5).
 const (

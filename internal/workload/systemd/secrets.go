@@ -4,12 +4,12 @@ package systemd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
@@ -37,7 +37,8 @@ func (r uidReservations) Reserve(ctx context.Context, spec workload.Spec) (uid, 
 		return container.Owner(spec)
 	}
 	if spec.User != "" {
-		return hostUser(spec)
+		u, err := program.LookupUser(ctx, spec)
+		return int(u.UID), int(u.GID), err
 	}
 
 	name := program.PrivateUser(spec.ID.App)
@@ -46,8 +47,8 @@ func (r uidReservations) Reserve(ctx context.Context, spec workload.Spec) (uid, 
 	}
 	var id uint32
 	if err := r.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
-		if spec.User = name; checkUser(name) == nil { // systemd allocates no dynamic uid if a regular account of that name exists
-			return hostUser(spec)
+		if u, err := accounts.Lookup(ctx, name); err == nil { // systemd allocates no dynamic uid if a regular account of that name exists
+			return int(u.UID), int(u.GID), nil
 		}
 		return 0, 0, fmt.Errorf("look up user %s for %s: %w", name, spec.ID, err)
 	}
@@ -84,20 +85,6 @@ func (r uidReservations) reserveUser(ctx context.Context, spec workload.Spec, us
 
 func (r uidReservations) Release(ctx context.Context, id workload.CopyID) error {
 	return r.bus.endUnit(ctx, r.placeholderUnitName(id))
-}
-
-// hostUser returns the ids of the user that a spec names.
-func hostUser(spec workload.Spec) (uid, gid int, err error) {
-	u, err := program.LookupUser(spec.User)
-	if err != nil {
-		return 0, 0, &workload.StartError{
-			ID:  spec.ID,
-			Err: fmt.Errorf("run as user %q: no such user; create it on this host or leave run.user out", spec.User),
-		}
-	}
-	uid, err1 := strconv.Atoi(u.Uid)
-	gid, err2 := strconv.Atoi(u.Gid)
-	return uid, gid, errors.Join(err1, err2)
 }
 
 // secretEnvDir holds the variables with secrets, as files for EnvironmentFile=. Under systemd,

@@ -15,6 +15,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
@@ -66,6 +67,7 @@ type preparedStart struct {
 	spec  workload.Spec
 	path  string // path of the program to execute
 	dir   string
+	user  accounts.User // zero for a private user
 	login program.Login
 	props []property
 	unset []string // environment variables to unset, which PID 1 would otherwise add
@@ -96,7 +98,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 		}
 	} else if err := d.dirs.makeCopyDir(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
-	} else if err := program.ChownNewBindDirs(spec); err != nil {
+	} else if err := program.ChownNewBindDirs(spec, p.user); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 
@@ -126,14 +128,15 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, copyDir), login: d.dirs.lookupUserAndHome(spec)}
+	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, copyDir)}
 	var err error
 	if p.path, err = program.FindExecutable(spec, argv[0], copyDir); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err := checkUser(spec.User); err != nil {
-		return nil, &workload.StartError{ID: spec.ID, Err: err}
+	if p.user, err = program.LookupUser(ctx, spec); err != nil {
+		return nil, err
 	}
+	p.login = program.LoginOf(p.user, spec.ID, copyDir)
 
 	env := spec.WithSecretEnviron(d.environ(spec, p.login, 0))
 	if _, err := encodeEnv(env); err != nil {
@@ -244,9 +247,14 @@ func unitRetentionProps(keep bool) []property {
 
 func usec(t time.Duration) uint64 { return uint64(t / time.Microsecond) }
 
-// lookupUserAndHome looks up the user of a copy.
-func (d dirs) lookupUserAndHome(spec workload.Spec) program.Login {
-	return program.LoginOf(spec.User, spec.ID, d.copyDir(spec.ID))
+// localLogin returns the login of a copy without waiting for a directory server. It is zero for a user of a directory, whose
+// variables PID 1 then sets itself.
+func (d dirs) localLogin(spec workload.Spec) program.Login {
+	if spec.User == "" {
+		return program.LoginOf(accounts.User{}, spec.ID, d.copyDir(spec.ID))
+	}
+	u, _ := accounts.LookupLocal(spec.User)
+	return program.Login{Name: u.Name, Home: u.Home}
 }
 
 func (d *Driver) environ(spec workload.Spec, login program.Login, n int) []string {
