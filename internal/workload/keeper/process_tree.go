@@ -72,6 +72,7 @@ func (t *processTree) runLauncher(ready chan error) {
 	runtime.LockOSThread()
 	confine := program.Confinement{
 		Plain: t.program.Plain, Privileged: os.Geteuid() == 0, KeepGroups: t.program.KeepGroups, Settings: t.program.Settings,
+		FileCapabilities: t.program.FileCapabilities,
 	}
 	_, err := program.ConfineThread(confine)
 	ready <- err

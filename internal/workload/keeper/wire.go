@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // Command is the subcommand that runs the ganglion binary as a lease keeper: the process that stops a singleton copy when
@@ -38,6 +39,8 @@ type Program struct {
 	// Settings holds the copy's process settings. The driver applies most of them. The lease keeper process applies only the
 	// umask and the permission to bind ports below 1024, for which it needs CAP_NET_BIND_SERVICE itself.
 	Settings workload.Settings `json:"settings,omitzero"`
+	// FileCapabilities are those that the copy may gain; see program.Confinement.
+	FileCapabilities program.Capabilities `json:"file_capabilities,omitempty"`
 	// Image describes the container image to mount and run, if any. When Image is set, it takes the place of Path, Dir, User
 	// and Settings.
 	Image *container.Plan `json:"image,omitempty"`

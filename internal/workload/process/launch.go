@@ -29,6 +29,7 @@ type launchRequest struct {
 	copyDir string // the copy's directory, which contains the volumes
 
 	settings workload.Settings // the launcher applies only Umask and LowPorts
+	fileCaps program.Capabilities
 
 	restart bool // the launch is a restart; see yieldCPUToRestartedCopy
 
@@ -56,7 +57,7 @@ func (l *launchRequest) yieldCPUToRestartedCopy() {
 // newLaunchRequest builds the request to fork and exec a copy's program, or an extra command such as a health check.
 func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string) *launchRequest {
 	return &launchRequest{
-		path: p.path, argv: p.argv, attr: attr,
+		path: p.path, argv: p.argv, attr: attr, fileCaps: p.fileCaps,
 		volumes: p.spec.Volumes, binds: p.spec.Binds, copyDir: copyDir, settings: program.DropUnsupportedSettings(p.spec.Settings),
 	}
 }
@@ -90,9 +91,9 @@ func (d *Driver) fork(kind int, l *launchRequest) error {
 	return nil
 }
 
-// sendToLauncherThread hands l to a launcher thread. A launch that needs mounts, a umask or low ports gets a new thread.
+// sendToLauncherThread hands l to a launcher thread. A launch that needs mounts, a umask or capabilities gets a new thread.
 func (d *Driver) sendToLauncherThread(kind int, l *launchRequest) error {
-	if len(l.volumes)+len(l.binds) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
+	if len(l.volumes)+len(l.binds) > 0 || l.settings.Umask != "" || l.settings.LowPorts || l.fileCaps != 0 {
 		if !d.goUnlessClosed(func() { program.RunOnDedicatedThread(func() { d.launchOnOwnThread(kind, l) }) }) {
 			return ErrClosed
 		}

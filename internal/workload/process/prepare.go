@@ -31,6 +31,7 @@ type preparedStart struct {
 	dir          string
 	env          []string // environment, without the per-start variables GANGLION_START and NonceVar
 	user         *account
+	fileCaps     program.Capabilities // the file capabilities that the programs may gain
 	out          [2]*os.File
 	run          *os.File // open run file, which records the copy's latest start
 	specHash     string   // hash of the spec, which is saved in the file spec-HASH

@@ -27,6 +27,11 @@ func (p *preparedStart) resolveCommand(copyDir string) (err error) {
 	if p.path, err = program.FindExecutable(spec, spec.Command[0], copyDir); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
+	if p.user != nil { // only an agent that is root limits the bounding set
+		if p.fileCaps, err = program.AllowFileCapabilities(spec, spec.Command, copyDir); err != nil {
+			return err
+		}
+	}
 	p.argv = spec.ExpandSecretsInArgs(spec.Command)
 
 	limits, err := prlimitFlags(spec.Settings)

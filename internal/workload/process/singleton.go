@@ -195,7 +195,7 @@ func (d *Driver) buildSingletonProgram(p *preparedStart, spec workload.Spec, non
 	}
 	prog := keeper.Program{
 		Path: p.path, Argv: p.argv, Dir: p.dir, Env: env, Settings: program.DropUnsupportedSettings(spec.Settings),
-		Plain: p.user.launcherThreadIndex() == plain, Cgroup: p.cgroupPath(), Attach: p.v1ProcsFiles,
+		Plain: p.user.launcherThreadIndex() == plain, Cgroup: p.cgroupPath(), Attach: p.v1ProcsFiles, FileCapabilities: p.fileCaps,
 	}
 	if p.image != nil {
 		prog.Image, prog.Plain = p.image.plan, true

@@ -17,11 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
-// launchOnOwnThread starts a copy that has volumes, binds, a umask or low ports, from a dedicated thread. For volumes
+// launchOnOwnThread starts a copy that has volumes, binds, a umask or capabilities, from a dedicated thread. For volumes
 // and binds the thread gets a mount namespace, which its children inherit and which ends with the last of them.
 func (d *Driver) launchOnOwnThread(kind int, l *launchRequest) {
 	defer close(l.done)
-	confine := program.Confinement{Plain: kind == plain, Privileged: d.isRoot, KeepClass: d.keepClass, Settings: l.settings}
+	confine := program.Confinement{Plain: kind == plain, Privileged: d.isRoot, KeepClass: d.keepClass, Settings: l.settings, FileCapabilities: l.fileCaps}
 	l.attr.Sys.AmbientCaps = confine.AmbientCaps()
 	warn, err := program.ConfineThread(confine)
 	if warn != nil {

@@ -22,6 +22,8 @@ type Confinement struct {
 	// KeepBoundingSet lets a program with a file capability start, which the kernel refuses if the set lacks it.
 	// no_new_privs still withholds the capability.
 	KeepBoundingSet bool
+	// FileCapabilities stay in the bounding set. If there are any, no_new_privs is not set, because it would withhold them.
+	FileCapabilities Capabilities
 	// Settings supplies the children's umask. If Settings.LowPorts is set, CAP_NET_BIND_SERVICE stays in the capability
 	// bounding set.
 	Settings workload.Settings
@@ -82,11 +84,14 @@ func ConfineThread(c Confinement) (warn, err error) {
 	if c.Privileged {
 		e := dropInheritableCaps()
 		if !c.KeepBoundingSet {
-			e = errors.Join(e, dropBoundingSet(c.AmbientCaps()))
+			e = errors.Join(e, dropBoundingSet(c.AmbientCaps(), c.FileCapabilities))
 		}
 		if e != nil {
 			warn = errors.Join(warn, fmt.Errorf("copies keep the capability bounding set: %w", e))
 		}
+	}
+	if c.FileCapabilities != 0 {
+		return warn, nil
 	}
 	return warn, unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 }
@@ -103,9 +108,9 @@ func dropInheritableCaps() error {
 	return unix.Capset(&hdr, &data[0])
 }
 
-func dropBoundingSet(keep []uintptr) error {
+func dropBoundingSet(ambient []uintptr, ofFiles Capabilities) error {
 	for c := uintptr(0); c < 64; c++ {
-		if slices.Contains(keep, c) {
+		if slices.Contains(ambient, c) || ofFiles&(1<<c) != 0 {
 			continue
 		}
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)

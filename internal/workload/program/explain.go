@@ -29,6 +29,8 @@ func (s FailedStart) Explain(err error) error {
 		if why = Executable(s.Path); why == nil {
 			why = fmt.Errorf("the interpreter or loader that %s asks for does not exist", s.Path)
 		}
+	case errors.Is(err, syscall.EPERM) && ExplainBoundingSet(s.Path) != nil:
+		why = ExplainBoundingSet(s.Path)
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
 		if why = Executable(s.Path); why == nil {
 			why = fmt.Errorf("%s may not execute %s or enter %s: %w", s.Who, s.Path, s.Dir, err)

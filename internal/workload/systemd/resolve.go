@@ -3,6 +3,7 @@
 package systemd
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -28,7 +29,7 @@ func explainSetupFailure(p *preparedStart, status int32) error {
 	case statusChdir:
 		why = fmt.Errorf("the working directory %s does not exist or may not be entered", p.dir)
 	case statusExec:
-		if why = program.Executable(p.path); why == nil {
+		if why = cmp.Or(program.Executable(p.path), program.ExplainBoundingSet(p.path)); why == nil {
 			why = fmt.Errorf("%s cannot be executed: it is not a program for this machine, its interpreter or loader is missing, or the copy's user may not read it",
 				p.path)
 		}

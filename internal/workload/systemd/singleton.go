@@ -42,7 +42,7 @@ const singletonKillMode = "mixed"
 // singletonUnitProps adapts a copy's unit properties for a singleton. The unit's main process becomes the lease keeper, which runs
 // in the copy's sandbox and starts the copy as its child. With KillMode=mixed, stopping the unit signals only that main
 // process, which then stops the copy. When the main process exits, systemd kills all others.
-func singletonUnitProps(props []property, argv []string, spec workload.Spec, controlSocket *os.File) []property {
+func singletonUnitProps(p *preparedStart, argv []string, spec workload.Spec, controlSocket *os.File) []property {
 	changed := []property{
 		prop("ExecStart", []execStart{execStartFor(argv[0], argv, workload.Spec{})}),
 		prop("StandardInputFileDescriptor", dbus.UnixFD(controlSocket.Fd())),
@@ -54,11 +54,11 @@ func singletonUnitProps(props []property, argv []string, spec workload.Spec, con
 		changed = append(changed, prop("Type", "exec"))
 	} else if spec.User != "root" && spec.User != "0" {
 		caps := leaseKeeperCaps | capabilities(spec.Settings)
-		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps))
+		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps|uint64(p.fileCaps)))
 	}
 
-	kept := slices.DeleteFunc(slices.Clone(props), func(p property) bool {
-		return slices.ContainsFunc(changed, func(c property) bool { return c.Name == p.Name })
+	kept := slices.DeleteFunc(slices.Clone(p.props), func(old property) bool {
+		return slices.ContainsFunc(changed, func(c property) bool { return c.Name == old.Name })
 	})
 	return append(kept, changed...)
 }
@@ -85,7 +85,7 @@ func (d *Driver) startSingletonCopy(ctx context.Context, s *copyState, spec work
 	}
 	defer controlSocket.Close()
 
-	props := append(singletonUnitProps(p.props, d.cfg.Keeper, spec, controlSocket), prop("Description", unitDescription(spec, startNumber)))
+	props := append(singletonUnitProps(p, d.cfg.Keeper, spec, controlSocket), prop("Description", unitDescription(spec, startNumber)))
 	spec.SelfHeal = false // disable restarts by systemd; only the process that enforces the lease may restart
 	h, err := d.startUnit(ctx, s, unit, spec, startNumber, props)
 	if err != nil {
@@ -128,7 +128,7 @@ func (d *Driver) buildSingletonProgram(p *preparedStart, spec workload.Spec) kee
 	env := slices.DeleteFunc(spec.WithSecretEnviron(d.environ(spec, p.login, 0)), func(kv string) bool { return kv == "GANGLION_START=0" })
 	return keeper.Program{
 		Path: p.path, Argv: spec.ExpandSecretsInArgs(spec.Command), Dir: p.dir, Env: env, Settings: program.DropUnsupportedSettings(spec.Settings),
-		Plain: spec.User == "root" || spec.User == "0", Grace: singletonStopGrace,
+		Plain: spec.User == "root" || spec.User == "0", Grace: singletonStopGrace, FileCapabilities: p.fileCaps,
 	}
 }
 

@@ -137,6 +137,7 @@ func (d *Driver) startUnit(ctx context.Context, s *copyState, unit string, spec 
 
 	svc := h.lastServiceState()
 	d.abandonStart(ctx, s, h)
+	s.prep = nil // the user or the file capabilities of the program may have changed
 	switch {
 	case fault != nil:
 		return nil, fault

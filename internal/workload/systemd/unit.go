@@ -74,6 +74,8 @@ type preparedStart struct {
 
 	arguments []string // environment variables that carry the secrets used in the command's arguments
 
+	fileCaps program.Capabilities // the file capabilities that the programs may gain
+
 	image *imageCommand // nil if the copy runs no image
 }
 
@@ -137,6 +139,9 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 		return nil, err
 	}
 	p.login = program.LoginOf(p.user, spec.ID, copyDir)
+	if p.fileCaps, err = program.AllowFileCapabilities(spec, argv, copyDir); err != nil {
+		return nil, err
+	}
 
 	env := spec.WithSecretEnviron(d.environ(spec, p.login, 0))
 	if _, err := encodeEnv(env); err != nil {
@@ -162,7 +167,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 		prop("UnsetEnvironment", p.unset),
 		prop("KillMode", "control-group"),
 		prop("IgnoreSIGPIPE", false),
-	}, userProps(spec)...)
+	}, userProps(spec, p.fileCaps)...)
 	p.props = append(p.props, settingsProps(spec.Settings)...)
 	p.props = append(p.props, volumeProps(spec, copyDir)...)
 	return p, nil
@@ -188,10 +193,11 @@ func volumeProps(spec workload.Spec, copyDir string) []property {
 	return []property{prop("BindPaths", binds)}
 }
 
-// userProps returns the properties that set a copy's user and drop its privileges.
-func userProps(spec workload.Spec) []property {
+// userProps returns the properties that set a copy's user and drop its privileges. NoNewPrivileges= would withhold
+// the file capabilities that the copy may gain.
+func userProps(spec workload.Spec, fileCaps program.Capabilities) []property {
 	caps := capabilities(spec.Settings)
-	confined := []property{prop("NoNewPrivileges", true), prop("CapabilityBoundingSet", caps)}
+	confined := []property{prop("NoNewPrivileges", fileCaps == 0), prop("CapabilityBoundingSet", caps|uint64(fileCaps))}
 	if caps != 0 {
 		confined = append(confined, prop("AmbientCapabilities", caps))
 	}
