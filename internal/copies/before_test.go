@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
 
 func TestPreStartCommandsAreChained(t *testing.T) {
@@ -23,6 +25,9 @@ func TestPreStartCommandsAreChained(t *testing.T) {
 		{[]string{"sh", "-c", "exit 3"}, []string{"echo", "started"}, "", 3},
 	} {
 		argv := chainCommands(c.before, c.main, pkg, nil)
+		if got := workload.ProgramsOf(argv); len(got) != 2 || filepath.Base(got[0]) != filepath.Base(c.before[0]) || filepath.Base(got[1]) != filepath.Base(c.main[0]) {
+			t.Errorf("%q, then %q: the programs are %q", c.before, c.main, got)
+		}
 		cmd := exec.Command(argv[0], argv[1:]...)
 		cmd.Env = []string{"PATH=/usr/bin:/bin"}
 		if out, _ := cmd.Output(); string(out) != c.want || cmd.ProcessState.ExitCode() != c.code {

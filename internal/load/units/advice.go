@@ -87,11 +87,9 @@ var advice = map[string]string{
 	"WatchdogSec":       "the program cannot report that it is alive; declare a check",
 	"KillMode":          killAdvice, "SendSIGKILL": killAdvice, "SendSIGHUP": killAdvice, "FinalKillSignal": killAdvice,
 
-	"SupplementaryGroups": "a copy has the groups of its user; add the user to these groups on each host",
-	"AmbientCapabilities": "the copy gets no capabilities, except for low ports if it declares one: port \"http\" { static = 80 }",
-	"PassEnvironment":     "a copy inherits no variables; write them into run.env",
-	"Sockets":             "nothing passes a socket to the program; let it listen by itself, and declare a port",
-	"BindPaths":           mountAdvice, "BindReadOnlyPaths": mountAdvice,
+	"PassEnvironment": "a copy inherits no variables; write them into run.env",
+	"Sockets":         "nothing passes a socket to the program; let it listen by itself, and declare a port",
+	"BindPaths":       mountAdvice, "BindReadOnlyPaths": mountAdvice,
 	"LoadCredential": secretAdvice, "LoadCredentialEncrypted": secretAdvice, "SetCredential": secretAdvice, "SetCredentialEncrypted": secretAdvice,
 
 	"RuntimeDirectoryMode":     "the directory has mode 0755; limit its sockets with run.umask",

@@ -161,7 +161,7 @@ func (s *service) valueOf(name string) (string, error) {
 	case "USER", "LOGNAME":
 		value = s.app.Run.User
 	case "HOME":
-		value, _, _ = s.machine.LookupUser(s.app.Run.User)
+		value = s.homeDir()
 	case "PATH":
 		value = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	case "RUNTIME_DIRECTORY":

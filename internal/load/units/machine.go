@@ -1,13 +1,18 @@
 package units
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
-	"os/user"
 	"path"
 	"slices"
 	"strings"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // MaxFile is the size of the largest unit or environment file that is read.
@@ -16,13 +21,16 @@ const MaxFile = 1 << 20
 // unitDirs are the directories of system units. The first has the highest priority.
 var unitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
 
-// Machine is the machine on which a conversion runs. It need not be the host of the units.
+// Machine is the machine on which a conversion runs. It need not be the host of the units. It serves one goroutine.
 type Machine struct {
 	Root     fs.FS  // its files
 	Name     string // the name that an agent takes on it by default
 	TimeZone string // empty if it is unknown
-	// LookupUser returns the home directory and the primary group of a user.
-	LookupUser func(name string) (home, group string, ok bool)
+
+	LookupUser  func(name string) (accounts.User, error)
+	LookupGroup func(name string) (gid uint32, ok bool)
+	// FileCapabilities returns those of a program, which is given by its path or its name. It may be nil.
+	FileCapabilities func(name string) program.FileCapabilities
 }
 
 // ThisMachine describes the machine on which the program runs.
@@ -31,18 +39,29 @@ func ThisMachine() Machine {
 	zone, _ := os.Readlink("/etc/localtime") // without one, a note says that times are UTC
 	name, _, _ := strings.Cut(strings.ToLower(hostname), ".")
 	_, zone, _ = strings.Cut(zone, "zoneinfo/")
-	return Machine{Root: os.DirFS("/"), Name: name, TimeZone: zone, LookupUser: lookupUser}
+	m := Machine{Root: os.DirFS("/"), Name: name, TimeZone: zone}
+	m.LookupUser, m.FileCapabilities = lookupEachUserOnce(), readFileCapabilities
+	m.LookupGroup = func(name string) (uint32, bool) { return accounts.LookupGroup(context.Background(), name) }
+	return m
 }
 
-func lookupUser(name string) (home, group string, ok bool) {
-	u, err := user.Lookup(name)
+// lookupEachUserOnce returns a lookup that waits for a silent directory server only once for each user.
+func lookupEachUserOnce() func(string) (accounts.User, error) {
+	lookups := map[string]func() (accounts.User, error){}
+	return func(name string) (accounts.User, error) {
+		if lookups[name] == nil {
+			lookups[name] = sync.OnceValues(func() (accounts.User, error) { return accounts.Lookup(context.Background(), name) })
+		}
+		return lookups[name]()
+	}
+}
+
+func readFileCapabilities(name string) program.FileCapabilities {
+	found, err := program.FindExecutable(workload.Spec{}, name, "/")
 	if err != nil {
-		return "", "", false
+		return program.FileCapabilities{}
 	}
-	if g, err := user.LookupGroupId(u.Gid); err == nil {
-		group = g.Name
-	}
-	return u.HomeDir, group, true
+	return program.ReadFileCapabilities(found)
 }
 
 // readFile reads a regular file by its absolute path. It refuses pipes and devices, because opening them could block.

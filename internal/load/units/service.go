@@ -40,7 +40,7 @@ type service struct {
 
 // convert fills in s.app. The error says why the service cannot become an app.
 func (s *service) convert() error {
-	if err := s.checkKind(); err != nil {
+	if err := cmp.Or(s.checkUmbrella(), s.checkKind()); err != nil {
 		return err
 	}
 	for _, place := range s.strays {
@@ -64,6 +64,7 @@ func (s *service) convert() error {
 		return fmt.Errorf("its app would be invalid: %s", firstProblem(err))
 	}
 
+	s.noteFileCapabilities(settings)
 	for _, st := range settings {
 		if err := s.convertSetting(st); err != nil {
 			return err
@@ -90,13 +91,6 @@ func (s *service) checkKind() error {
 func (s *service) isRoot() bool { return s.app.Run.User == "root" || s.app.Run.User == "0" }
 
 func (s *service) isJob() bool { return s.app.Once || s.app.Schedule != "" }
-
-func (s *service) convertUser([]setting) (err error) {
-	if !isTrue(s.last("Service", "DynamicUser")) {
-		s.app.Run.User, err = s.expand(cmp.Or(s.last("Service", "User"), "root"))
-	}
-	return err
-}
 
 // convertKind decides whether the service becomes a job, and when it is started again.
 func (s *service) convertKind([]setting) (err error) {
@@ -149,8 +143,10 @@ var converters = map[string]func(*service, setting){
 	"After":       (*service).addDependencies, "Requires": (*service).addDependencies, "Wants": (*service).addDependencies,
 	"BindsTo": (*service).addDependencies, "Requisite": (*service).addDependencies, "PartOf": (*service).addDependencies,
 
+	"Group": (*service).convertGroup, "SupplementaryGroups": (*service).convertSupplementaryGroups,
+	"AmbientCapabilities": (*service).convertAmbientCapabilities,
+
 	"Type":             (*service).convertType,
-	"Group":            (*service).convertGroup,
 	"WorkingDirectory": (*service).convertWorkingDirectory,
 	"UMask":            func(s *service, st setting) { s.try(st, func(a *intent.App) { a.Run.Umask = padUmask(st.value) }) },
 	"LimitNOFILE":      (*service).convertOpenFiles,
@@ -212,18 +208,10 @@ func (s *service) convertType(st setting) {
 	}
 }
 
-func (s *service) convertGroup(st setting) {
-	user := s.app.Run.User
-	_, primary, known := s.machine.LookupUser(user)
-	if user != "" && st.value != primary && (known || st.value != user) {
-		s.note(st, "a copy has the groups of its user; make this the user's primary group")
-	}
-}
-
 func (s *service) convertWorkingDirectory(st setting) {
 	dir := strings.TrimPrefix(st.value, "-")
 	if dir == "~" {
-		if dir, _, _ = s.machine.LookupUser(s.app.Run.User); dir == "" {
+		if dir = s.homeDir(); dir == "" {
 			s.note(st, "this machine does not know that home directory; write it into run.dir")
 			return
 		}

@@ -21,9 +21,7 @@ func box(files ...string) Machine {
 	for pair := range slices.Chunk(files, 2) {
 		root[pair[0][1:]] = &fstest.MapFile{Data: []byte(pair[1])}
 	}
-	return Machine{Root: root, Name: "box1", TimeZone: "Europe/Berlin", LookupUser: func(name string) (string, string, bool) {
-		return "/home/" + name, name, name == "shop"
-	}}
+	return Machine{Root: root, Name: "box1", TimeZone: "Europe/Berlin", LookupUser: lookupUserOfBox, LookupGroup: lookupGroupOfBox}
 }
 
 // convert converts a text, and checks that its HCL declares the same apps.
