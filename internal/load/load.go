@@ -39,6 +39,8 @@ type Loader struct {
 	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
 	// the project counts as new.
 	Mesh func(context.Context) (*DeployedState, error)
+	// MemberName returns the name of this machine in its mesh, or "" if that is unknown. Only WriteAsHCL needs it.
+	MemberName func() string
 }
 
 // Intents reads the declarations in path like Loader.Read, but returns only the intents.

@@ -2,13 +2,16 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load/units"
 )
@@ -23,8 +26,8 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 	case path == "-" && err == nil && len(bytes.TrimSpace(first.Text)) == 0:
 		return api.Invalidf("convert: standard input is empty; give it the output of systemctl cat UNIT")
 	case errors.Is(err, fs.ErrNotExist) && !HasComposeFileName(path):
-		return api.Invalidf("convert: %w; for an installed unit, run: systemctl cat %s | ganglion convert -", err, textfile.QuoteArgForMessage(filepath.Base(path)))
-	case IsDir(path) || !units.IsUnit(path, first.Text) || isCompose(first.Text):
+		return api.Invalidf("convert: %w; for an installed unit, give only its name", err)
+	case first.Unit == "" && (IsDir(path) || !units.IsUnit(path, first.Text) || isCompose(first.Text)):
 		return l.WriteComposeAsHCL(out, path, showPasswords)
 	case l.Project.Name != "":
 		return api.Invalidf("convert: --project-name is for Compose projects; leave it out")
@@ -38,9 +41,11 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 		next, err = l.readUnitFile(l.Project.Files[i])
 		files = append(files, next)
 	}
+	machine, member := units.ThisMachine(), l.MemberName()
+	machine.Name = cmp.Or(member, machine.Name)
 	var result units.Result
 	if err == nil {
-		result, err = units.Convert(files, units.ThisMachine(), showPasswords)
+		result, err = units.Convert(files, machine, showPasswords)
 	}
 	if err != nil {
 		return api.Invalidf("convert: %w", err)
@@ -49,13 +54,17 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 	for _, note := range result.Notes {
 		l.Note(note.String())
 	}
+	if member == "" && slices.ContainsFunc(result.Apps, func(app intent.App) bool { return app.Place.Host != "" }) {
+		l.Note("no agent of this machine has answered, so place.host is the hostname " + machine.Name + "; compare it with ganglion hosts")
+	}
 	if _, err := out.Write(result.HCL); err != nil {
 		return fmt.Errorf("convert: %w", err)
 	}
 	return nil
 }
 
-// readUnitFile reads a file up to one byte over the limit of a unit, so that the converter can detect excess.
+// readUnitFile reads a file up to one byte over the limit of a unit, so that the converter can detect excess. A name that
+// no file has stands for an installed unit.
 func (l Loader) readUnitFile(path string) (f units.File, err error) {
 	if path == "-" {
 		f.Text, err = io.ReadAll(io.LimitReader(l.Stdin, units.MaxFile+1))
@@ -63,6 +72,8 @@ func (l Loader) readUnitFile(path string) (f units.File, err error) {
 	}
 	if f.Text, err = readUpTo(path, units.MaxFile+1); err == nil {
 		f.Path, err = filepath.Abs(path)
+	} else if errors.Is(err, fs.ErrNotExist) && filepath.Base(path) == path && !HasComposeFileName(path) {
+		return units.File{Unit: path}, nil
 	}
 	return f, err
 }

@@ -30,17 +30,7 @@ var (
 	// A copy that is not root has these protections, and one with a private user also the second list.
 	protectionsOfUsers        = setOf("NoNewPrivileges CapabilityBoundingSet")
 	protectionsOfPrivateUsers = setOf("PrivateTmp ProtectSystem RemoveIPC RestrictSUIDSGID")
-
-	listKeys = setOf(`After Before Requires Wants BindsTo Requisite PartOf Conflicts OnFailure OnSuccess RequiresMountsFor Environment EnvironmentFile
-		UnsetEnvironment PassEnvironment StateDirectory RuntimeDirectory CacheDirectory LogsDirectory ConfigurationDirectory SupplementaryGroups
-		AmbientCapabilities CapabilityBoundingSet SystemCallFilter RestrictAddressFamilies RestrictNamespaces DeviceAllow IPAddressAllow IPAddressDeny
-		LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted SuccessExitStatus Sockets`)
 )
-
-// isList reports whether all values of a repeated key count.
-func isList(key string) bool {
-	return listKeys[key] || hasAnyPrefix(key, "Exec", "Condition", "Assert", "On") || strings.HasSuffix(key, "Paths") || strings.HasSuffix(key, "Directories")
-}
 
 func isProtection(key string) bool {
 	return protectionKeys[key] || hasAnyPrefix(key, "Protect", "Private", "Restrict", "SystemCall")

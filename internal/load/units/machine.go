@@ -1,6 +1,7 @@
 package units
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -18,13 +19,14 @@ import (
 // MaxFile is the size of the largest unit or environment file that is read.
 const MaxFile = 1 << 20
 
-// unitDirs are the directories of system units. The first has the highest priority.
-var unitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
+// maxLinks is the length of the longest chain of symbolic links that is followed.
+const maxLinks = 32
 
 // Machine is the machine on which a conversion runs. It need not be the host of the units. It serves one goroutine.
 type Machine struct {
 	Root     fs.FS  // its files
-	Name     string // the name that an agent takes on it by default
+	Name     string // its name in the mesh; ThisMachine gives the one that an agent takes by default
+	Hostname string // with its domain, if it has one
 	TimeZone string // empty if it is unknown
 
 	LookupUser  func(name string) (accounts.User, error)
@@ -39,7 +41,7 @@ func ThisMachine() Machine {
 	zone, _ := os.Readlink("/etc/localtime") // without one, a note says that times are UTC
 	name, _, _ := strings.Cut(strings.ToLower(hostname), ".")
 	_, zone, _ = strings.Cut(zone, "zoneinfo/")
-	m := Machine{Root: os.DirFS("/"), Name: name, TimeZone: zone}
+	m := Machine{Root: os.DirFS("/"), Name: name, Hostname: hostname, TimeZone: zone}
 	m.LookupUser, m.FileCapabilities = lookupEachUserOnce(), readFileCapabilities
 	m.LookupGroup = func(name string) (uint32, bool) { return accounts.LookupGroup(context.Background(), name) }
 	return m
@@ -66,7 +68,7 @@ func readFileCapabilities(name string) program.FileCapabilities {
 
 // readFile reads a regular file by its absolute path. It refuses pipes and devices, because opening them could block.
 func (m Machine) readFile(name string) ([]byte, error) {
-	name = strings.TrimPrefix(path.Clean(name), "/")
+	name = inRoot(name)
 	info, err := fs.Stat(m.Root, name)
 	switch {
 	case err != nil:
@@ -80,11 +82,48 @@ func (m Machine) readFile(name string) ([]byte, error) {
 			return text, nil
 		}
 	}
+	return nil, withoutPath(err)
+}
 
+// inRoot returns the name in Machine.Root for an absolute path.
+func inRoot(name string) string { return cmp.Or(strings.TrimPrefix(path.Clean(name), "/"), ".") }
+
+func withoutPath(err error) error {
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, pathErr.Err
+		return pathErr.Err
 	}
-	return nil, err
+	return err
+}
+
+// linkTarget returns the absolute path that a symbolic link points to, or "" for another file.
+func (m Machine) linkTarget(name string) string {
+	target, err := fs.ReadLink(m.Root, inRoot(name))
+	switch {
+	case err != nil:
+		return ""
+	case path.IsAbs(target):
+		return path.Clean(target)
+	}
+	return path.Join(path.Dir(name), target)
+}
+
+// readUnitText reads a unit or a drop-in. A link to /dev/null masks the file, and has no text.
+func (m Machine) readUnitText(name string) ([]byte, error) {
+	last := name
+	for range maxLinks {
+		switch target := m.linkTarget(last); target {
+		case "/dev/null":
+			return nil, nil
+		case "":
+			if text, err := m.readFile(name); err == nil {
+				return text, nil
+			}
+			return m.readFile(last) // Root need not follow an absolute link
+		default:
+			last = target
+		}
+	}
+	return nil, errors.New("its symbolic links form a loop")
 }
 
 // glob returns the absolute paths that match a pattern.

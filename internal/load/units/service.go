@@ -43,8 +43,8 @@ func (s *service) convert() error {
 	if err := cmp.Or(s.checkUmbrella(), s.checkKind()); err != nil {
 		return err
 	}
-	for _, place := range s.strays {
-		s.noteUnit("%s is no setting; systemd ignores it too", place)
+	if s.notes = s.remarks; s.timer != nil {
+		s.notes = append(s.notes, s.timer.remarks...)
 	}
 
 	s.env, s.secretOf = map[string]string{}, map[string]string{}
@@ -77,9 +77,6 @@ func (s *service) checkKind() error {
 	switch {
 	case strings.Contains(s.path, "/systemd/user/"):
 		return errors.New("it is the unit of a user; copy it to another directory, add User=, and write out %h")
-	case templateOf(s.name) == s.name && strings.Contains(s.name, "@"):
-		prefix, _, _ := strings.Cut(s.name, "@")
-		return fmt.Errorf("it is a template; copy it to %s@INSTANCE.service, and convert that file", prefix)
 	case s.last("Service", "Type") == "forking":
 		return errors.New("Type=forking: an app must stay in the foreground; add the program's option for that to ExecStart=, and remove Type=")
 	case s.last("Service", "StandardInput") == "socket":
@@ -119,9 +116,6 @@ func (s *service) convertKind([]setting) (err error) {
 // convertSetting converts a setting that the steps of convert have left, or says why it is left out.
 func (s *service) convertSetting(st setting) error {
 	switch {
-	case st.section == "Install", strings.HasPrefix(st.section, "X-"), strings.HasPrefix(st.key, "X-"):
-	case st.section != "Unit" && st.section != "Service":
-		s.note(st, "systemd ignores the section "+st.section+" too")
 	case convertedKeys[st.key], needlessKeys[st.key]:
 	case converters[st.key] != nil:
 		value, err := s.expand(st.value)
@@ -307,7 +301,10 @@ func (s *service) convertOutput(st setting) {
 }
 
 func (s *service) expand(text string) (string, error) {
-	return expandSpecifiers(text, s.name, s.machine.Name)
+	if !s.machine.hasUnit(s.name) {
+		return expandSpecifiers(text, s.name, "")
+	}
+	return expandSpecifiers(text, s.name, s.machine.Hostname)
 }
 
 // note records what a user must know about a setting. It shows no value that may be a password.

@@ -133,16 +133,21 @@ func parseEnvValue(text string) (value, rest string) {
 	return string(out[:end]), text
 }
 
-// expandSpecifiers replaces the specifiers of systemd.unit(5) that have a fixed value in a system unit.
+// expandSpecifiers replaces the specifiers of systemd.unit(5) that have a fixed value in a system unit. host is empty if the
+// hostname of the unit's host is unknown.
 func expandSpecifiers(text, unitName, host string) (string, error) {
 	stem := strings.TrimSuffix(unitName, path.Ext(unitName))
 	prefix, instance, _ := strings.Cut(stem, "@")
 	final := prefix[strings.LastIndex(prefix, "-")+1:]
 	values := map[byte]string{
 		'%': "%", 'n': unitName, 'N': stem, 'p': prefix, 'P': unit.UnitNameUnescape(prefix), 'i': instance, 'I': unit.UnitNameUnescape(instance),
-		'j': final, 'J': unit.UnitNameUnescape(final), 'f': unit.UnitNamePathUnescape(cmp.Or(instance, prefix)), 'H': host, 'l': host,
+		'j': final, 'J': unit.UnitNameUnescape(final), 'f': unit.UnitNamePathUnescape(cmp.Or(instance, prefix)),
 		't': "/run", 'S': "/var/lib", 'C': "/var/cache", 'L': "/var/log", 'E': "/etc", 'D': "/usr/share", 'T': "/tmp", 'V': "/var/tmp",
-		'u': "root", 'g': "root", 'U': "0", 'G': "0", 'h': "/root", 's': "/bin/sh",
+		'u': "root", 'g': "root", 'U': "0", 'G': "0", 'h': "/root",
+	}
+	if host != "" {
+		values['H'] = host
+		values['l'], _, _ = strings.Cut(host, ".")
 	}
 
 	var out strings.Builder
@@ -155,7 +160,7 @@ func expandSpecifiers(text, unitName, host string) (string, error) {
 		switch {
 		case known:
 		case isAlphanumeric(rest[0]):
-			return "", fmt.Errorf("the specifier %%%c has no equivalent; write its value, or %%%% for a percent sign", rest[0])
+			return "", fmt.Errorf("the specifier %%%c has no known value here; write its value, or %%%% for a percent sign", rest[0])
 		default:
 			value = "%" + rest[:1]
 		}
@@ -181,8 +186,9 @@ func isFalse(value string) bool {
 }
 
 var (
-	spanPart  = lazyregexp.New(`^\s*([0-9]{1,9}(?:\.[0-9]+)?)\s*([a-z]*)`)
+	spanPart  = lazyregexp.New(`^\s*\+?([0-9]{1,18}(?:\.[0-9]+)?|\.[0-9]+)\s*(\pL*)`)
 	spanUnits = map[string]time.Duration{
+		"us": time.Microsecond, "usec": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond,
 		"ms": time.Millisecond, "msec": time.Millisecond, "": time.Second, "s": time.Second, "sec": time.Second, "second": time.Second, "seconds": time.Second,
 		"m": time.Minute, "min": time.Minute, "minute": time.Minute, "minutes": time.Minute, "h": time.Hour, "hr": time.Hour, "hour": time.Hour, "hours": time.Hour,
 		"d": 24 * time.Hour, "day": 24 * time.Hour, "days": 24 * time.Hour, "w": 7 * 24 * time.Hour, "week": 7 * 24 * time.Hour, "weeks": 7 * 24 * time.Hour,

@@ -17,10 +17,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// File is a unit file, or the output of systemctl cat.
+// File is a unit file, the output of systemctl cat, or the name of an installed unit.
 type File struct {
 	Path string // empty for standard input
 	Text []byte
+	Unit string // a name such as web or web@a.timer, in place of Path and Text
 }
 
 // Result is the outcome of Convert.
@@ -98,9 +99,11 @@ func (c *converter) pairUnits(all []*unitFile) error {
 		if path.Ext(u.name) != ".timer" {
 			continue
 		}
-		switch s := c.serviceOfApp(AppName(u.serviceOfTimer())); {
-		case s == nil:
-			return fmt.Errorf("%s starts %s; name that unit too", quote(u.name), quote(u.serviceOfTimer()))
+		switch s := c.serviceOfApp(AppName(u.starts)); {
+		case path.Ext(u.starts) != ".service":
+			return fmt.Errorf("%s starts %s, which is no service; leave it out", quote(u.name), quote(u.starts))
+		case s == nil || s.name != u.starts:
+			return fmt.Errorf("%s starts %s; name that unit too", quote(u.name), quote(u.starts))
 		case s.timer != nil:
 			return fmt.Errorf("%s and %s start the same service; convert them apart", quote(s.timer.name), quote(u.name))
 		default:

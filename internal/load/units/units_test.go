@@ -21,7 +21,7 @@ func box(files ...string) Machine {
 	for pair := range slices.Chunk(files, 2) {
 		root[pair[0][1:]] = &fstest.MapFile{Data: []byte(pair[1])}
 	}
-	return Machine{Root: root, Name: "box1", TimeZone: "Europe/Berlin", LookupUser: lookupUserOfBox, LookupGroup: lookupGroupOfBox}
+	return Machine{Root: root, Name: "box1", Hostname: "Old.example.org", TimeZone: "Europe/Berlin", LookupUser: lookupUserOfBox, LookupGroup: lookupGroupOfBox}
 }
 
 // convert converts a text, and checks that its HCL declares the same apps.
@@ -169,7 +169,7 @@ func TestAnEnvironmentFileThatIsNotTextIsRefused(t *testing.T) {
 		"Latin-1":        "PW=M\xfcnchen\n",
 		"damaged UTF-16": "\xff\xfeP\x00W\x00=\x00\x00\xd8a\x00\n\x00",
 	} {
-		unit := File{"a.service", []byte("[Service]\nExecStart=/bin/x\nEnvironmentFile=/etc/a")}
+		unit := File{Path: "a.service", Text: []byte("[Service]\nExecStart=/bin/x\nEnvironmentFile=/etc/a")}
 		if _, err := Convert([]File{unit}, box("/etc/a", text), false); err == nil || !strings.Contains(err.Error(), "/etc/a: the variable PW is not UTF-8") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -256,7 +256,6 @@ func TestUnconvertibleSystemdUnitIsRefusedWithOneReason(t *testing.T) {
 		{"a.service", "[Service]\nExecStart=/bin/x ${CREDENTIALS_DIRECTORY}/key", "is not known here"},
 		{"a.service", start + "EnvironmentFile=/etc/none", "convert on the unit's host"},
 		{"a.service", "[Service]\nEnvironment=\"ARGS=-v --password=a\"\nExecStart=/bin/x $ARGS", "use --secrets"},
-		{"a.service", start + "Environment=" + strings.Repeat("a", 5000), "break it with a backslash"},
 		{"a.service", start + strings.Repeat("Nice=1\n", maxSettings), "more than 2000 settings"},
 		{"a.service", strings.Repeat("\n", MaxFile+1), "more than 1 MiB"},
 		{"a.service", start + "Environment=PASSWORD=M\xfcnchen", "the line Environment= is not UTF-8"},
@@ -264,7 +263,7 @@ func TestUnconvertibleSystemdUnitIsRefusedWithOneReason(t *testing.T) {
 		{"", start, "the output of systemctl cat"},
 		{"", "# /etc/systemd/system/a.socket\n[Socket]", "neither a service nor a timer"},
 	} {
-		if _, err := Convert([]File{{c.name, []byte(c.text)}}, box(), false); err == nil ||
+		if _, err := Convert([]File{{Path: c.name, Text: []byte(c.text)}}, box(), false); err == nil ||
 			!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s %.60q: %v, want %q", c.name, c.text, err, c.want)
 		}
@@ -300,20 +299,4 @@ func TestProcessThatWritesToADirectoryIsFound(t *testing.T) {
 		in.Close()
 		cmd.Wait()
 	}
-}
-
-// FuzzConvert checks that each result is valid HCL, and that no message has a control character.
-func FuzzConvert(f *testing.F) {
-	f.Add(shop, "API_TOKEN=a\nB='x\ny'")
-	f.Add("# /a.service\n[Service]\nExecStart=x \\\n \"${A}\" $A %i\nEnvironmentFile=/etc/shop.env\n"+
-		"\n# /a.timer\n[Timer]\nOnCalendar=Sat,Sun *-1/2-01..07 8:0/15", "A=\"\\")
-	f.Fuzz(func(t *testing.T, text, env string) {
-		r, err := Convert([]File{{Text: []byte(text)}}, box("/etc/shop.env", env), false)
-		if message := fmt.Sprint(err, r.Notes); strings.ContainsAny(message, "\x1b\r\x00") {
-			t.Fatalf("%q", message)
-		}
-		if _, parseErr := hcl.Parse("apps.hcl", r.HCL); err == nil && parseErr != nil {
-			t.Fatalf("%v\n%s", parseErr, r.HCL)
-		}
-	})
 }

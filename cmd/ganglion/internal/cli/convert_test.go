@@ -27,7 +27,10 @@ func TestConvertCommandTranslatesUnitsAndComposeProjects(t *testing.T) {
 
 	for want, got := range map[string]result{
 		"ganglion convert shop-web.service > apps.hcl": invocation{}.run(t, "validate", "shop-web.service"),
-		"systemctl cat nginx | ganglion convert -":     invocation{}.run(t, "convert", "nginx"),
+		"no-such is neither a file nor a unit":         invocation{}.run(t, "convert", "no-such"),
+		"for an installed unit, give only its name":    invocation{}.run(t, "convert", "dir/no-such.service"),
+		"masked, invalid or missing":                   invocation{stdin: "# Unit web.service is masked.\n"}.run(t, "convert", "-"),
+		"a quadlet of Podman":                          invocation{stdin: "[Container]\nImage=nginx\n"}.run(t, "convert", "-"),
 		"standard input is empty":                      invocation{}.run(t, "convert", "-"),
 	} {
 		if got.code == 0 || got.out != "" || !strings.Contains(got.errs, want) {
