@@ -89,7 +89,10 @@ func readUnits(files []File, m Machine) ([]*unitFile, error) {
 // keep checks units and adds them. A unit may come twice, as under its name and its alias.
 func (r *reader) keep(units ...*unitFile) error {
 	for _, u := range units {
-		if err := cmp.Or(r.checkName(u), u.checkValues(), u.resolveService()); err != nil {
+		if isTemplate(u.name) && path.Ext(u.name) == ".timer" { // checkKind refuses a service
+			return fmt.Errorf("%s: %w", quote(u.name), u.templateError())
+		}
+		if err := cmp.Or(u.checkValues(), u.resolveService()); err != nil {
 			return err
 		}
 		if had := r.unitNamed(u.name); had != nil && slices.Equal(had.settings, u.settings) {
@@ -109,22 +112,19 @@ func (r *reader) unitNamed(name string) *unitFile {
 	return nil
 }
 
-// checkName refuses a template. The output of systemctl cat does not say which instance was asked for.
-func (r *reader) checkName(u *unitFile) error {
-	if !isTemplate(u.name) {
-		return nil
-	}
-	if u.index != r.installed {
-		return fmt.Errorf("%s: it is a template; save it as %s, and convert that file", quote(u.name), quote(withInstance(u.name, "INSTANCE")))
+// templateError asks for an instance. The output of systemctl cat does not say which one was asked for.
+func (u *unitFile) templateError() error {
+	if u.index == nil || !slices.Equal(u.index.dirs, unitDirs) {
+		return fmt.Errorf("it is a template; save it as %s, and convert that file", quote(withInstance(u.name, "INSTANCE")))
 	}
 
-	enabled := slices.DeleteFunc(r.installed.enabledUnits(), func(name string) bool {
-		return !strings.HasPrefix(name, strings.TrimSuffix(u.name, path.Ext(u.name))) || !validUnitName().MatchString(name) || isTemplate(name)
+	enabled := slices.DeleteFunc(u.index.enabledUnits(), func(name string) bool {
+		return !strings.HasPrefix(name, strings.TrimSuffix(u.name, path.Ext(u.name))) || isTemplate(name)
 	})
 	if len(enabled) == 0 {
 		enabled = []string{withInstance(u.name, "INSTANCE")}
 	}
-	return fmt.Errorf("%s: it is a template; name the instances that you want: ganglion convert %s", quote(u.name), textfile.Escaped(shellquote.Join(enabled...)))
+	return fmt.Errorf("it is a template; name the instances that you want: ganglion convert %s", textfile.Escaped(shellquote.Join(enabled...)))
 }
 
 // readFile returns the unit in a file, the units in the output of systemctl cat, or the installed unit that f names.

@@ -77,6 +77,8 @@ func (s *service) checkKind() error {
 	switch {
 	case strings.Contains(s.path, "/systemd/user/"):
 		return errors.New("it is the unit of a user; copy it to another directory, add User=, and write out %h")
+	case isTemplate(s.name):
+		return s.templateError()
 	case s.last("Service", "Type") == "forking":
 		return errors.New("Type=forking: an app must stay in the foreground; add the program's option for that to ExecStart=, and remove Type=")
 	case s.last("Service", "StandardInput") == "socket":
