@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/container"
 	"github.com/ganglion-mesh/ganglion/internal/workload/keeper"
@@ -98,6 +99,14 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		h.imageArch = runtime.GOARCH
 	}
 	return h, nil
+}
+
+// sandboxSupport returns which settings of a sandbox the driver can enforce, or nil if it does not know yet.
+func (h hostDriver) sandboxSupport() *hardening.Support {
+	if d, ok := h.driver.(workload.Sandboxer); ok {
+		return d.SandboxSupport()
+	}
+	return &hardening.Support{}
 }
 
 func openSystemd(cfg *Config) (processOrSystemdDriver, error) {

@@ -54,6 +54,7 @@ func (h *hostParts) addToReport(m *meshMember, rep *peerapi.Report, applied uint
 	rep.CPU, rep.Memory = float64(runtime.NumCPU()), h.memory
 	rep.PortMin, rep.PortMax = m.cfg.PortRange[0], m.cfg.PortRange[1]
 	rep.CanUser, rep.Emulates, rep.ImageArch = m.driver.canSwitchUser, m.driver.emulates, m.driver.imageArch
+	rep.Sandbox = m.driver.sandboxSupport()
 	if gossip.RefreshInterval(m.pool.Size()) > gossip.SampleInterval {
 		rep.Vitals = mesh.VitalsOf(m.pool, m.self.Name)
 	}

@@ -72,6 +72,9 @@ func (a App) WithDefaults() App {
 		a.Restart.On = "" // drop an explicit default, so that it does not change the app's version hash
 	}
 	a.Files = normalizeFiles(a.Files)
+	if a.Sandbox.Equal(nil) {
+		a.Sandbox = nil
+	}
 
 	setDefault(&a.Restart.Limit, 5)
 	setDefault(&a.Restart.Window, 10*Minute)

@@ -55,6 +55,8 @@ type App struct {
 	// NoBackup is the names of volumes, and the host paths of mounts, whose data needs no backup. The backup of a project
 	// fails if it leaves out other data.
 	NoBackup []string `json:"no_backup,omitempty"`
+
+	Sandbox *Sandbox `json:"sandbox,omitempty"`
 }
 
 // Run is the process of a copy.

@@ -40,6 +40,7 @@ func (a App) check(f field) {
 		c.check(checks.item(i), a)
 	}
 
+	a.checkSandbox(f.at("sandbox"))
 	a.checkSecrets(f)
 	a.checkFiles(f)
 	a.checkLifecycle(f)

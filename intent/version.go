@@ -7,7 +7,7 @@ import (
 )
 
 // Version returns the first 12 hex digits of a hash over the settings that a running copy depends on: its process,
-// ports, resources, checks, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
+// ports, resources, checks, sandbox, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
 // in. Two apps with equal versions can take over each other's copies without a restart.
 //
 // The hash leaves out the fields count, place, update, stop, disconnect, after and no_backup. It also leaves out the restart limits,
@@ -34,9 +34,10 @@ func (a App) Version() string {
 		Mounts    map[string]Mount  `json:"mounts,omitempty"`
 		Views     map[string]Volume `json:"views,omitempty"`
 		RestartOn string            `json:"restart_on,omitempty"`
+		Sandbox   *Sandbox          `json:"sandbox,omitempty"`
 	}{
 		a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets,
-			a.Once || a.Schedule != ""), a.Files, mountsForVersionHash(a.Mounts), volumesForVersionHash(a.Volumes), a.Restart.On,
+			a.Once || a.Schedule != ""), a.Files, mountsForVersionHash(a.Mounts), volumesForVersionHash(a.Volumes), a.Restart.On, a.Sandbox,
 	})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])

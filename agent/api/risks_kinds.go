@@ -18,6 +18,9 @@ const (
 	RiskMigration       RiskKind = "migration"
 	RiskOldSecret       RiskKind = "old-secret"
 
+	RiskLostProtection     RiskKind = "lost-protection"
+	RiskPasswordInArgument RiskKind = "password-in-argument"
+
 	RiskSecretRollout RiskKind = "secret-rollout"
 	RiskBackupSetup   RiskKind = "backup-setup"
 	RiskUnguarded     RiskKind = "unguarded"
@@ -65,6 +68,8 @@ var riskRules = []RiskRule{
 	},
 	{Kind: RiskMigration, Refuses: true, Summary: "`rollback PROJECT --to` would go back over a change of a one-shot job, which may have migrated data."},
 	{Kind: RiskOldSecret, Refuses: true, Summary: "A rollback needs the value that a secret had before the last release, or one that is no longer stored."},
+	{Kind: RiskLostProtection, Refuses: true, Summary: "`convert` cannot carry a protection of a unit into the app's sandbox."},
+	{Kind: RiskPasswordInArgument, Refuses: true, Summary: "A unit for `convert` has a password in an argument. It becomes a secret, but all users of the host can read it."},
 
 	{Kind: RiskSecretRollout, Summary: "An app with data gets the value that an earlier command has stored for its secret."},
 	{Kind: RiskBackupSetup, list: backupWarningsOf, Summary: "A backup needs a step outside the mesh, such as saving its password, or cannot be proved."},

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -42,7 +43,8 @@ type placementRequest struct {
 
 	lastResort bool // a cordoned host is acceptable
 
-	unknownFeatures map[uint]string // cached results of featureUnsupportedBy, by HostObs.LevelsBehind
+	unknownFeatures map[uint]string     // cached results of featureUnsupportedBy, by HostObs.LevelsBehind
+	sandbox         []hardening.Setting // cached settings of spec.Sandbox
 }
 
 // placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
@@ -227,6 +229,9 @@ var capacityFilters = []filter{
 		},
 		has: true,
 	}, {
+		check:   func(n *placementRequest, h *hostPlan) bool { return h.sandboxRefusal(n) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return h.sandboxRefusal(n) },
+	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.mountRefusal(n) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return h.mountRefusal(n) },
 	}, {
@@ -277,6 +282,17 @@ var capacityFilters = []filter{
 
 func (h *hostPlan) canProvideNetwork(n *placementRequest) bool {
 	return !n.spec.Run.OwnNetwork() || h.networkRefusal() == ""
+}
+
+// sandboxRefusal returns why a host cannot enforce the copy's sandbox, or "". If the leader does not know, the driver refuses.
+func (h *hostPlan) sandboxRefusal(n *placementRequest) string {
+	if n.spec.Sandbox == nil || h.obs.Sandbox == nil {
+		return ""
+	}
+	if n.sandbox == nil {
+		n.sandbox = hardening.Read(n.spec.Sandbox)
+	}
+	return h.obs.Sandbox.Refusal(n.sandbox)
 }
 
 func (h *hostPlan) mountRefusal(n *placementRequest) string {

@@ -64,7 +64,7 @@ func (v *meshView) couldEverFitOn(h *hostPlan, n *placementRequest) bool {
 	}
 	res := n.spec.Resources
 	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser ||
-		res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
+		h.sandboxRefusal(n) != "" || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false
 	}
 	for _, name := range n.ports {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 )
 
 // The sections in this file hold the facts that a host measures and the planner reads. A host's report and the leader's
@@ -33,6 +34,8 @@ type HostFacts struct {
 	Emulates bool `json:"emulates,omitempty" cbor:"-"` // the kernel runs the programs of other architectures too
 	// ImageArch is the architecture of the images that the host runs. It is empty if the host runs none, and in a snapshot file.
 	ImageArch string `json:"image_arch,omitempty" cbor:"-"`
+	// Sandbox says which settings of an app's sandbox the host can enforce. It is nil if that is unknown, as in a snapshot file.
+	Sandbox *hardening.Support `json:"sandbox,omitempty" cbor:"-"`
 
 	// Settings says which centrally declared settings are in effect. It is nil if the host accepts none.
 	Settings *SettingsReport `json:"settings,omitempty" cbor:"-"`

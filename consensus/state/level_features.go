@@ -65,6 +65,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "a token with --unconfined", Fields: []string{"state.TokenTerms.Unconfined"}},
 	{Level: WriterLevel, Name: "a token with --grant", Fields: []string{"topology.Rights.Grants", "topology.Rights.Privileged"}},
 	{Level: WriterLevel, Name: "secret set with a token for a project", Fields: []string{"state.PutSecret.Set"}},
+	{Level: WriterLevel, Name: "sandbox of an app", Fields: []string{"intent.App.Sandbox"}, onHosts: true},
 	{Level: WriterLevel, Name: "clients of a port", Fields: []string{"intent.Port.Clients"}, onHosts: true},
 	{Level: WriterLevel, Name: `"private" in clients of a route`, form: formOf(func(r intent.Route) bool { return r.Clients.HasPrivate() })},
 	{Level: WriterLevel, Name: "the former version of a held job", Fields: []string{"state.RunRecord.Unblocked", "state.Job.Unblocked"}},

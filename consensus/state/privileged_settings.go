@@ -93,6 +93,8 @@ func privilegesOfNativeApp(app intent.App) (settings []PrivilegedSetting) {
 		}
 	}
 	add(app.Run.User != "", "run.user", "names a user of the hosts", "remove it, and the app gets a user of its own")
+	add(app.Sandbox != nil && len(app.Sandbox.ExecPaths) > 0, "sandbox.exec_paths", "can lift noexec from a file system of the hosts, by a link",
+		"remove it; the app's package stays executable")
 	add(app.Run.RuntimeDir != "", "run.runtime_dir", "takes a directory in /run of the hosts", "use ${state.dir}")
 	for _, mountPoint := range slices.Sorted(maps.Keys(app.Mounts)) {
 		add(true, "mounts."+mountPoint, "opens "+app.Mounts[mountPoint].Host+" of the hosts", "use a volume or a file")

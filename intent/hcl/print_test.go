@@ -246,6 +246,47 @@ app "agent" {
   per_host = true
   run {
     command = ["/bin/agent"]
+    user    = "agent"
+  }
+  sandbox {
+    protect_system            = "strict"
+    protect_home              = "true"
+    protect_proc              = "invisible"
+    proc_subset               = "pid"
+    protect_clock             = true
+    protect_control_groups    = true
+    protect_hostname          = true
+    protect_kernel_logs       = true
+    protect_kernel_modules    = true
+    protect_kernel_tunables   = true
+    private_devices           = true
+    private_ipc               = true
+    private_mounts            = true
+    private_network           = true
+    private_tmp               = true
+    private_users             = true
+    read_only_paths           = ["/srv"]
+    read_write_paths          = ["-/srv/a"]
+    inaccessible_paths        = ["/mnt"]
+    no_exec_paths             = ["/"]
+    exec_paths                = ["/bin/agent"]
+    capability_bounding_set   = ["none"]
+    no_new_privileges         = true
+    lock_personality          = true
+    memory_deny_write_execute = true
+    remove_ipc                = true
+    restrict_realtime         = true
+    restrict_suid_sgid        = true
+    restrict_namespaces       = "~user"
+    restrict_address_families = ["AF_INET AF_UNIX"]
+    system_call_filter        = ["@system-service", "~@privileged"]
+    system_call_error_number  = "EPERM"
+    system_call_architectures = ["native"]
+    device_policy             = "strict"
+    device_allow              = ["/dev/null rw"]
+    ip_address_deny           = ["any"]
+    ip_address_allow          = ["localhost"]
+    tasks_max                 = 64
   }
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
 	"github.com/ganglion-mesh/ganglion/internal/lib/panics"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
@@ -84,12 +85,23 @@ func (c *healthChecker) makeProbes(assigned copyAssignment) {
 	}
 }
 
+// admittedAddrs removes the addresses whose packets a sandbox drops. A probe of such an address would use up its timeout.
+func admittedAddrs(sandbox *intent.Sandbox, addrs []string) []string {
+	if sandbox == nil {
+		return addrs
+	}
+	return slices.DeleteFunc(addrs, func(text string) bool {
+		addr, _ := netip.ParseAddr(text)
+		return !hardening.Admits(sandbox.IPAddressAllow, sandbox.IPAddressDeny, addr)
+	})
+}
+
 // targetOf describes the running instance to its probes.
 func (c *healthChecker) targetOf(assigned copyAssignment) senses.Target {
 	spec, copyNetwork := c.net.applyTo(assigned.spec), c.net.Net
 	spec.Binds = c.binds
 	target := senses.Target{
-		Addrs: slices.Compact([]string{c.cfg.HostAddr(), "127.0.0.1", "::1"}),
+		Addrs: admittedAddrs(spec.Sandbox, slices.Compact([]string{c.cfg.HostAddr(), "127.0.0.1", "::1"})),
 		Ports: assigned.ports,
 		Dial:  c.cfg.Dial,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {

@@ -94,6 +94,8 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 			Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
 			DropCapabilities: run.DropCapabilities, NoNewPrivileges: run.NoNewPrivileges, Groups: run.Groups, Ulimits: run.Ulimits,
 		}
+	} else {
+		assigned.spec.Sandbox = app.Sandbox
 	}
 	return assigned.withPlaceholdersFilled(cfg)
 }

@@ -18,6 +18,8 @@ import (
 
 // WriteAsHCL converts units of systemd, and writes them as HCL. It passes any other input to WriteComposeAsHCL.
 func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error {
+	otherFlags := l.Project
+	otherFlags.Accept = nil
 	first, err := l.readUnitFile(path)
 	if path == "-" {
 		l.Stdin = bytes.NewReader(first.Text)
@@ -31,8 +33,8 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 		return l.WriteComposeAsHCL(out, path, showPasswords)
 	case l.Project.Name != "":
 		return api.Invalidf("convert: --project-name is for Compose projects; leave it out")
-	case l.Project.firstSetFlag() != "":
-		return api.Invalidf("convert: %s is for Compose projects; leave it out", l.Project.firstSetFlag())
+	case otherFlags.firstSetFlag() != "":
+		return api.Invalidf("convert: %s is for Compose projects; leave it out", otherFlags.firstSetFlag())
 	}
 
 	files := []units.File{first}
@@ -57,10 +59,25 @@ func (l Loader) WriteAsHCL(out io.Writer, path string, showPasswords bool) error
 	if member == "" && slices.ContainsFunc(result.Apps, func(app intent.App) bool { return app.Place.Host != "" }) {
 		l.Note("no agent of this machine has answered, so place.host is the hostname " + machine.Name + "; compare it with ganglion hosts")
 	}
+	if err := refuseUnacceptedRisks(result.Risks(), l.Project.Accept); err != nil {
+		return err
+	}
 	if _, err := out.Write(result.HCL); err != nil {
 		return fmt.Errorf("convert: %w", err)
 	}
 	return nil
+}
+
+// refuseUnacceptedRisks returns the refusal of a conversion, or nil. accept has the values of --accept.
+func refuseUnacceptedRisks(risks []api.Risk, accept []string) error {
+	var kinds []api.RiskKind
+	for _, word := range accept {
+		kinds = append(kinds, api.RiskKind(word))
+	}
+	if err := api.CheckAccept(kinds); err != nil {
+		return err
+	}
+	return api.Refusal("convert", api.Accepting(risks, kinds, false))
 }
 
 // readUnitFile reads a file up to one byte over the limit of a unit, so that the converter can detect excess. A name that

@@ -90,6 +90,6 @@ func (s *Spec) Equal(o *Spec) bool {
 	return s.ID == o.ID && s.Version == o.Version && s.Generation == o.Generation &&
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&
 		s.User == o.User && s.Package == o.Package && s.Dir == o.Dir && slices.Equal(s.Volumes, o.Volumes) && slices.EqualFunc(s.Binds, o.Binds, Bind.Equal) &&
-		s.CPU == o.CPU && s.Memory == o.Memory && s.Settings == o.Settings && s.Container.equal(o.Container) &&
+		s.CPU == o.CPU && s.Memory == o.Memory && s.Settings == o.Settings && s.Container.equal(o.Container) && s.Sandbox.Equal(o.Sandbox) &&
 		s.SelfHeal == o.SelfHeal && s.Once == o.Once && s.MayEnd == o.MayEnd && s.Streams == o.Streams && (s.Lease == nil) == (o.Lease == nil)
 }

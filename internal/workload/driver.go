@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 )
 
 // CopyID names one copy of an app: "web/2".
@@ -73,6 +74,8 @@ type Spec struct {
 	CPU      float64  `json:"cpu,omitempty"`     // CPU limit in cores, enforced where cgroups allow
 	Memory   int64    `json:"memory,omitempty"`  // memory limit in bytes, enforced where cgroups allow
 	Settings Settings `json:"settings,omitzero"`
+	// Sandbox restricts a copy without a Container, and its commands. A driver that cannot enforce it refuses to start them.
+	Sandbox *intent.Sandbox `json:"sandbox,omitempty"`
 	// Container is set for a copy that runs an image.
 	Container *Container `json:"container,omitempty"`
 	// Volumes are the copy's data directories, each mounted at a path that only this copy sees.
@@ -241,6 +244,12 @@ type Dirs interface {
 // start.
 type StateDirs interface {
 	StateDir(id CopyID) string
+}
+
+// Sandboxer is an optional interface of a Driver that enforces Spec.Sandbox.
+type Sandboxer interface {
+	// SandboxSupport returns which settings the host can enforce, or nil if that is not known yet. It does not block.
+	SandboxSupport() *hardening.Support
 }
 
 // ErrNoHelpers is returned by a start that needs a helper process, such as a keeper, if no command line for helpers is

@@ -27,7 +27,7 @@ var refusedFields = map[string]any{
 
 	"Apps.Ports.Static": 80, "Apps.Ports.Publish": intent.HostPort("443"),
 	"Apps.Volumes.Path": nil, "Apps.Volumes.From": "db", "Apps.Volumes.Backup": &intent.Backup{To: "s3"},
-	"Apps.Secrets": nil, "Apps.Mounts": nil,
+	"Apps.Sandbox.ExecPaths": nil, "Apps.Secrets": nil, "Apps.Mounts": nil,
 	"Apps.Place.Avoid": []string{"db"}, "Apps.Place.With": []string{"db"},
 	"Apps.Reflexes.Scope": "host", "Apps.Reflexes.Act": []intent.Action{{Op: "run"}}, "Apps.Reflexes.LocalRepair": nil,
 	"Apps.Routes.Name": "db.example.org", "Apps.Routes.TLS": "db-certificate",
@@ -52,7 +52,12 @@ var allowedFields = map[string]string{
 	"Apps.Stop":           "Signal Grace Delay",
 	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output ForChecks Every Once Tries",
 	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedTokenPermissions
-	"Apps.Routes":         "Path Port Clients Redirect Sticky",
+	"Apps.Sandbox": "ProtectSystem ProtectHome ProtectProc ProcSubset ProtectClock ProtectControlGroups ProtectHostname ProtectKernelLogs " +
+		"ProtectKernelModules ProtectKernelTunables PrivateDevices PrivateIPC PrivateMounts PrivateNetwork PrivateTmp PrivateUsers ReadOnlyPaths " +
+		"InaccessiblePaths NoExecPaths CapabilityBoundingSet NoNewPrivileges LockPersonality MemoryDenyWriteExecute RemoveIPC RestrictRealtime " +
+		"RestrictSUIDSGID RestrictNamespaces RestrictAddressFamilies SystemCallFilter SystemCallErrorNumber SystemCallArchitectures DevicePolicy " +
+		"DeviceAllow IPAddressDeny IPAddressAllow TasksMax ReadWritePaths", // the last is valid only with run.user
+	"Apps.Routes": "Path Port Clients Redirect Sticky",
 }
 
 // TestEveryAppFieldIsAllowedOrRefusedForAnUnprivilegedToken sets each field of a declaration in turn, in an app with

@@ -63,6 +63,7 @@ type Mount struct {
 	Source      string
 	Options     string // the file system's superblock options, not the per-mount options
 	ReadOnly    bool
+	NoExec      bool
 }
 
 // ParseMounts reads /proc/PID/mountinfo, leaving out lines it does not
@@ -79,6 +80,7 @@ func ParseMounts(mountinfo string) []Mount {
 			Device: l[2], Root: Unescape(l[3]), Point: Unescape(l[4]),
 			Type: r[0], Source: Unescape(r[1]), Options: r[2],
 			ReadOnly: slices.Contains(strings.Split(l[5], ","), "ro"),
+			NoExec:   slices.Contains(strings.Split(l[5], ","), "noexec"),
 		})
 	}
 	return ms

@@ -21,38 +21,10 @@ var (
 	// needlessKeys change nothing that the program or its users see.
 	needlessKeys = setOf(`Documentation DefaultDependencies PIDFile GuessMainPID NotifyAccess SyslogIdentifier SyslogFacility
 		StateDirectoryMode CacheDirectoryMode LogsDirectoryMode ConfigurationDirectoryMode`)
-
-	protectionKeys = setOf(`NoNewPrivileges CapabilityBoundingSet SecureBits LockPersonality MemoryDenyWriteExecute RemoveIPC
-		ReadOnlyPaths ReadOnlyDirectories InaccessiblePaths InaccessibleDirectories ExecPaths NoExecPaths TemporaryFileSystem
-		RootDirectory RootImage ProcSubset KeyringMode DevicePolicy DeviceAllow IPAddressAllow IPAddressDeny SocketBindAllow SocketBindDeny
-		AppArmorProfile SELinuxContext SmackProcessLabel MountFlags NetworkNamespacePath TasksMax ReadWritePaths ReadWriteDirectories`)
-
-	// A copy that is not root has these protections, and one with a private user also the second list.
-	protectionsOfUsers        = setOf("NoNewPrivileges CapabilityBoundingSet")
-	protectionsOfPrivateUsers = setOf("PrivateTmp ProtectSystem RemoveIPC RestrictSUIDSGID")
 )
-
-func isProtection(key string) bool {
-	return protectionKeys[key] || hasAnyPrefix(key, "Protect", "Private", "Restrict", "SystemCall")
-}
 
 func hasAnyPrefix(s string, prefixes ...string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(s, prefix) })
-}
-
-// noteProtection names a protection that the app does not have.
-func (s *service) noteProtection(st setting) {
-	switch {
-	case isFalse(st.value), st.key == "TasksMax" && st.value == "infinity":
-	case protectionsOfUsers[st.key] && !s.isRoot(), protectionsOfPrivateUsers[st.key] && s.app.Run.User == "":
-	case strings.HasPrefix(st.key, "ReadWrite") && s.app.Run.User == "":
-		s.note(st, "a private user writes only to its volumes; declare one for each path")
-	case strings.HasPrefix(st.key, "ReadWrite"):
-		s.note(st, "the copy writes wherever its user may; keep this line if you keep ProtectSystem=")
-	default:
-		s.note(st, "this protection is lost")
-		s.lost++
-	}
 }
 
 const (

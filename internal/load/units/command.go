@@ -150,11 +150,10 @@ func (s *service) parseCommand(st setting) (command, error) {
 			return c, errTooLarge
 		}
 	}
-	s.dataPaths = append(s.dataPaths, c.words[1:]...)
-	plain := slices.DeleteFunc(slices.Clone(c.words), func(w string) bool { return strings.Contains(w, "${"+syntax.SecretPlaceholder) })
-	if !s.showsSecrets && hasPassword(strings.Join(plain, " ")) {
-		s.note(st, "an argument looks like a password, and is in this file; declare a secret, and write ${secret.NAME.value} for it")
+	if err := s.hidePasswords(&c); err != nil {
+		return c, err
 	}
+	s.dataPaths = append(s.dataPaths, c.words[1:]...)
 	return c, nil
 }
 

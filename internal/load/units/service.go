@@ -34,7 +34,6 @@ type service struct {
 	secretOf     map[string]string // the secret of a variable
 	dependencies []setting         // one for each unit that the service names
 	dataPaths    []string          // the paths that the service names, and at which programs keep data
-	lost         int               // the number of lost protections
 	notes        []Note
 }
 
@@ -64,6 +63,7 @@ func (s *service) convert() error {
 		return fmt.Errorf("its app would be invalid: %s", firstProblem(err))
 	}
 
+	s.convertSandbox(settings)
 	s.noteFileCapabilities(settings)
 	for _, st := range settings {
 		if err := s.convertSetting(st); err != nil {
@@ -125,8 +125,7 @@ func (s *service) convertSetting(st setting) error {
 			return fmt.Errorf("%s=: %w", st.key, err)
 		}
 		converters[st.key](s, setting{st.section, st.key, value})
-	case isProtection(st.key):
-		s.noteProtection(st)
+	case isProtection(st.key): // see convertSandbox
 	default:
 		s.note(st, s.adviceFor(st.key))
 	}
@@ -318,7 +317,7 @@ func (s *service) note(st setting, text string) {
 	if hasPassword(value) || strings.Contains(st.key, "Credential") {
 		value = "…"
 	}
-	s.notes = append(s.notes, Note{s.name, st.key + "=" + value, text})
+	s.notes = append(s.notes, Note{Unit: s.name, Line: st.key + "=" + value, Text: text})
 }
 
 func (s *service) noteUnit(format string, args ...any) {
@@ -327,9 +326,6 @@ func (s *service) noteUnit(format string, args ...any) {
 
 // addClosingNotes adds the advice that several settings share.
 func (s *service) addClosingNotes() {
-	if s.lost > 0 {
-		s.noteUnit("to keep the lost protections, put their lines below [Service] into %s on each host", s.dropIn())
-	}
 	for _, variable := range slices.Sorted(maps.Keys(s.secretOf)) {
 		if first := slices.IndexFunc(s.services, func(o *service) bool { _, ok := o.app.Secrets[s.secretOf[variable]]; return ok }); s.services[first] == s {
 			s.noteUnit("%s looks like a password; before apply, run: ganglion secret set %s", variable, s.secretOf[variable])

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
@@ -36,6 +37,7 @@ type Note struct {
 	Unit string
 	Line string // the setting, as in "Nice=5"; empty for a note about the whole unit
 	Text string
+	Risk api.RiskKind // set if the user must accept the difference
 }
 
 func (n Note) String() string { return textfile.Escaped(n.Unit + ": " + n.withoutUnit()) }

@@ -216,9 +216,7 @@ func TestFilesBesideAUnitAreRead(t *testing.T) {
 
 func TestUnitConversionReportsEachSettingItCannotConvert(t *testing.T) {
 	for line, want := range map[string]string{
-		"ProtectHome=yes":                     "ProtectHome=yes: this protection is lost",
-		"NoNewPrivileges=yes":                 "protection is lost",
-		"CapabilityBoundingSet=":              "protection is lost",
+		"RootDirectory=/srv":                  "RootDirectory=/srv: this protection is lost",
 		"PrivateSomethingNew=yes":             "protection is lost",
 		"MemoryMax=50%":                       "this limit is lost",
 		"Nice=5":                              "Nice=5: an app has no such field; put the line into /etc/systemd/system/ganglion-web-.service.d/",

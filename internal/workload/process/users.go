@@ -47,6 +47,8 @@ func (a *account) launcherThreadIndex() int {
 
 func (d *Driver) account(ctx context.Context, spec workload.Spec) (*account, error) {
 	switch {
+	case spec.Sandbox != nil: // each start and each command asks for its account first
+		return nil, &workload.StartError{ID: spec.ID, Err: errors.New(`the driver process cannot enforce a sandbox; set driver = "systemd", or remove the block`)}
 	case spec.User == "" && !d.isRoot:
 		return nil, nil
 	case spec.User == "":

@@ -27,6 +27,10 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 		return nil, fmt.Errorf("adopt: %w", err)
 	}
 
+	if _, err := d.readSandboxHost(ctx); err != nil {
+		d.log.Warn("the support for sandboxes is unknown", "error", err)
+	}
+
 	known := map[string]bool{}
 	var endedUnits []listedUnit
 	var handles []workload.Handle

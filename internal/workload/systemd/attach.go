@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"syscall"
 
 	"github.com/godbus/dbus/v5"
@@ -25,7 +26,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		return workload.Exit{}, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
 
-	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the command's unit must not inherit these
+	spec.SelfHeal, spec.Once, spec.MayEnd, spec.Lease = false, false, false, nil // the command's unit must not inherit these
 	if c.Term != "" {
 		if spec.Env = maps.Clone(spec.Env); spec.Env == nil {
 			spec.Env = map[string]string{}
@@ -41,7 +42,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		p.image.terminal = c.Terminal
 	}
 
-	result, svc, err := d.runCommandInSeparateUnit(ctx, s, p, append(limitProps(spec), streamProps(c)...)...)
+	result, svc, err := d.runCommandInSeparateUnit(ctx, s, p, slices.Concat(limitProps(spec), streamProps(c), terminalProps(spec, c.Terminal))...)
 	switch {
 	case err != nil:
 		return workload.Exit{}, err

@@ -40,7 +40,7 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
 
-	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the check's unit must not inherit these
+	spec.SelfHeal, spec.Once, spec.MayEnd, spec.Lease = false, false, false, nil // the check's unit must not inherit these
 	p, err := d.prepareCommand(ctx, spec, argv)
 	if err != nil {
 		return nil, err
@@ -98,6 +98,9 @@ func (d *Driver) runCommandInSeparateUnit(
 		running = h.unit
 	}
 	binds, err := bindProps(unit, running, p.spec)
+	if err == nil {
+		err = keepNamespacesRestricted(unit, p.spec)
+	}
 	if err != nil {
 		return "", svc, err
 	}

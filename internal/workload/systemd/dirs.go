@@ -329,7 +329,7 @@ func (d dirs) removeUnitFiles(unit string) {
 	} {
 		_ = os.Remove(path)
 	}
-	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle
+	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle or a sandbox
 	_ = os.RemoveAll(filepath.Join(runtimeUnits, unit+".d"))   // drop-ins that suspend restarts, change the stop signal or keep the CPU limit
 }
 

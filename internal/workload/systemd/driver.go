@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 	"github.com/ganglion-mesh/ganglion/internal/workload/pauses"
@@ -79,6 +80,8 @@ type Driver struct {
 
 	freezer *restartPolicyManager
 	secrets *secretfiles.Store
+
+	sandboxSupport atomic.Pointer[hardening.Support]
 
 	mu        sync.Mutex
 	closed    bool

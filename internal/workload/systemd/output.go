@@ -25,7 +25,7 @@ import (
 func (s *copyState) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
 	if c := s.prep.spec.Streams; c != nil {
 		s.piped = true // output goes to the caller's streams, so there are no log files to chown
-		return streamProps(*c), func() {}, nil
+		return append(streamProps(*c), terminalProps(s.prep.spec, c.Terminal)...), func() {}, nil
 	}
 
 	id := s.prep.spec.ID

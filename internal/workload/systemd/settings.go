@@ -45,7 +45,7 @@ func runtimeDirProps(s workload.Settings) []property {
 // joinRuntimeDirProps returns the properties that let a health check's unit write to the copy's runtime directory. It uses
 // ReadWritePaths= rather than RuntimeDirectory=, which would make systemd delete the directory when the check ends.
 func joinRuntimeDirProps(spec workload.Spec) []property {
-	if spec.Settings.RuntimeDir == "" || spec.User != "" { // a unit with a named user has no read-only sandbox, so it can write anyway
+	if spec.Settings.RuntimeDir == "" || spec.User != "" && spec.Sandbox == nil { // nothing is read-only for a named user without a sandbox
 		return nil
 	}
 	return []property{prop("ReadWritePaths", []string{"-" + spec.Settings.RuntimePath()})}

@@ -54,6 +54,9 @@ func singletonUnitProps(p *preparedStart, argv []string, spec workload.Spec, con
 		changed = append(changed, prop("Type", "exec"))
 	} else if spec.User != "root" && spec.User != "0" {
 		caps := leaseKeeperCaps | capabilities(spec.Settings)
+		if spec.Sandbox != nil && spec.Sandbox.ProtectProc != "" {
+			caps |= 1 << unix.CAP_SYS_PTRACE // otherwise /proc hides the copy from its keeper
+		}
 		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps|uint64(p.fileCaps)))
 	}
 

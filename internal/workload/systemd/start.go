@@ -114,6 +114,9 @@ func (d *Driver) startCopyUnit(ctx context.Context, s *copyState, startNumber in
 func (d *Driver) startUnit(ctx context.Context, s *copyState, unit string, spec workload.Spec, startNumber int, props []property) (*handle, error) {
 	p := s.prep
 	binds, err := bindProps(unit, unit, spec)
+	if err == nil {
+		err = keepNamespacesRestricted(unit, spec)
+	}
 	if err != nil {
 		d.dirs.removeUnitFiles(unit)
 		return nil, err

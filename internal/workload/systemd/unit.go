@@ -170,6 +170,9 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	}, userProps(spec, p.fileCaps)...)
 	p.props = append(p.props, settingsProps(spec.Settings)...)
 	p.props = append(p.props, volumeProps(spec, copyDir)...)
+	if p.props, err = d.addSandbox(ctx, p, path, argv); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 

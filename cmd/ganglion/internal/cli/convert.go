@@ -19,7 +19,7 @@ can read their drop-ins and environment files. An enabled timer comes with its s
 
 Each line that has no equivalent is a comment above its app, and a line on standard
 error. Values that look like passwords become secrets that you have to set, unless you
-give --secrets.
+give --secrets. A lost protection and a password in an argument need --accept.
 
 FILE may also be what ganglion compose takes.`
 

@@ -38,3 +38,22 @@ func TestConvertCommandTranslatesUnitsAndComposeProjects(t *testing.T) {
 		}
 	}
 }
+
+func TestConvertRefusesRisksUntilTheyAreAccepted(t *testing.T) {
+	unit := invocation{stdin: "# /etc/systemd/system/web.service\n[Service]\nExecStart=/opt/web --password=hunter2\nSocketBindDeny=any\n"}
+	for accept, want := range map[string]string{
+		"volume-files":         "say --accept password-in-argument,lost-protection",
+		"all":                  "no risk of that kind",
+		"lost-protection":      "convert: web.service: ExecStart=/opt/web …: ",
+		"password-in-argument": "convert: web.service: SocketBindDeny=any: ",
+	} {
+		if got := unit.run(t, "convert", "-", "--accept", accept); got.code == 0 || got.out != "" || !strings.Contains(got.errs, want) || strings.Contains(got.errs, "hunter2") {
+			t.Errorf("%s: %+v, want %q", accept, got, want)
+		}
+	}
+
+	got := unit.run(t, "convert", "-", "--accept", "lost-protection,password-in-argument")
+	if got.code != 0 || strings.Contains(got.out+got.errs, "hunter2") || readSource(t, "-", got.out).out != "1 app" {
+		t.Errorf("%+v", got)
+	}
+}
