@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/workload/workloadtest"
@@ -142,4 +143,28 @@ func TestJobExitsAreCountedOnce(t *testing.T) {
 			r.set()
 		})
 	}
+}
+
+// A shutdown ends most servers with 0. A host that is a container keeps the boot id of its kernel.
+func TestCopyThatIsDoneRunsAgainAfterABootOfAContainer(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		web := copyOf("web", 0)
+		assigned := assign("web", 0, 7, func(a *state.Assignment) { a.Spec.Restart.On = intent.RestartOnFailure })
+		for i, c := range []struct {
+			boot   string
+			starts int
+		}{{"boot-1/100", 1}, {"boot-1/100", 1}, {"boot-1/900", 2}} {
+			r.kill()
+			r.cfg.HostBoot = c.boot
+			r.boot()
+			r.set(assigned)
+			if n := r.startsOf(web); n != c.starts {
+				t.Fatalf("agent %d: %d starts, want %d", i, n, c.starts)
+			}
+			if i == 0 {
+				r.host.Exit(web, 0)
+				synctest.Wait()
+			}
+		}
+	})
 }

@@ -24,6 +24,9 @@ type restartStateStore struct {
 	clock func() (boot string, up time.Duration)
 	last  workload.SavedState // the state that was last saved to disk or loaded from it
 
+	// hostBoot is Config.HostBoot. It also changes when a host that is a container boots, while its kernel's clock runs on.
+	hostBoot string
+
 	// donePath is an extra file that records which run of a job has completed. The main state file records that too, so
 	// losing one of the two files does not make the job run again.
 	donePath string
@@ -62,11 +65,12 @@ type supervisorStateFile struct {
 	AwaitsPorts  bool   `json:"awaits_ports,omitempty"`
 	ReloadedFrom uint64 `json:"reloaded_from,omitempty"`
 	Version      string `json:"version,omitempty"`
+	HostBoot     string `json:"host_boot,omitempty"`
 }
 
 func newRestartStateStore(cfg *Config, id workload.CopyID) restartStateStore {
 	base := filepath.Join(cfg.Dir, restartStateDir, id.App+"."+id.String()[len(id.App)+1:])
-	return restartStateStore{path: base + ".json", donePath: base + doneSuffix, clock: cfg.BootClock}
+	return restartStateStore{path: base + ".json", donePath: base + doneSuffix, clock: cfg.BootClock, hostBoot: cfg.HostBoot}
 }
 
 // ListUnsyncedStateFiles lists the files below dir that matter for one boot only, and are not flushed.
@@ -89,7 +93,7 @@ func (s *restartStateStore) loadState(now time.Time) (workload.SavedState, error
 	err := errors.Join(durable.Read(s.path, fileFormat, &f), durable.Read(s.donePath, fileFormat, &done))
 	s.done, f.Completed = done, max(f.Completed, done.Completed)
 	boot, up := s.clock()
-	if boot == "" || boot != f.Boot {
+	if boot == "" || boot != f.Boot || f.HostBoot != "" && f.HostBoot != s.hostBoot {
 		return workload.SavedState{Completed: f.Completed, Begun: done.Begun}, err
 	}
 
@@ -141,7 +145,7 @@ func (s *restartStateStore) writeStateFile(now time.Time, state workload.SavedSt
 	boot, up := s.clock()
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
 	f := supervisorStateFile{
-		Boot: boot, Generation: state.Generation, Up: state.Up, WasReady: state.WasReady, Token: state.Token,
+		Boot: boot, HostBoot: s.hostBoot, Generation: state.Generation, Up: state.Up, WasReady: state.WasReady, Token: state.Token,
 		Starts: state.Starts, Tries: state.Tries, GaveUp: state.GaveUp, Failed: state.Failed,
 		OOM: state.OOM.Killed, OOMLimit: state.OOM.Limit, AwaitsPorts: state.AwaitsPorts,
 		Streak: state.Streak, Why: state.Why, Held: state.Held, Completed: state.Completed, ReloadedFrom: state.ReloadedFrom, Version: state.Version,
