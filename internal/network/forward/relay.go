@@ -14,7 +14,8 @@ import (
 
 const (
 	dialTimeout = time.Second
-	dialTries   = 5 // maximum number of backends tried for one client connection
+	// dialAllTimeout bounds the attempts for one client connection.
+	dialAllTimeout = 30 * time.Second
 	// keepAlive is the TCP keep-alive period. It ends a connection to a vanished host within about 15 seconds.
 	keepAlive   = 5 * time.Second
 	udpIdle     = 30 * time.Second
@@ -112,14 +113,18 @@ func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
 	}
 }
 
-// pickBackend returns a random backend that is not in tried. It is called with mu held.
-func (r *relay) pickBackend(tried []netip.AddrPort) (netip.AddrPort, bool) {
+// pickBackend returns a random backend that is not in tried, if possible on a host that is not either. It is called with mu held.
+func (r *relay) pickBackend(tried []netip.AddrPort) (backend netip.AddrPort, ok bool) {
 	for _, i := range rand.Perm(len(r.backends)) {
-		if !slices.Contains(tried, r.backends[i]) {
-			return r.backends[i], true
+		candidate := r.backends[i]
+		if !slices.ContainsFunc(tried, func(t netip.AddrPort) bool { return t.Addr() == candidate.Addr() }) {
+			return candidate, true
+		}
+		if !ok && !slices.Contains(tried, candidate) {
+			backend, ok = candidate, true
 		}
 	}
-	return netip.AddrPort{}, false
+	return backend, ok
 }
 
 // backOff sleeps briefly, so that a loop does not spin on a persistent error.
@@ -170,7 +175,7 @@ func resetConn(c *net.TCPConn) {
 func (r *relay) dialTCP() *net.TCPConn {
 	dialer := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 2}}
 	var tried []netip.AddrPort
-	for range dialTries {
+	for begun := time.Now(); time.Since(begun) < dialAllTimeout && r.ctx.Err() == nil; {
 		r.mu.Lock()
 		backend, ok := r.pickBackend(tried)
 		r.mu.Unlock()
