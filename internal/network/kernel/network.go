@@ -26,8 +26,6 @@ const (
 	priorityIsolate = -120 // isolation chains, which run after conntrack and before destination NAT
 	priorityAdmit   = -40  // the chain that marks permitted packets, which runs after destination NAT
 	priorityForward = -10
-
-	chainRefuse = "refuse"
 )
 
 var loopbackRange = netip.MustParsePrefix("127.0.0.0/8")
@@ -40,24 +38,23 @@ type networkLayout struct {
 	port            int  // UDP port of the link between hosts
 	unauthenticated bool // the link does not authenticate its packets
 	uplinks         []string
-	usesNoRetryMark bool           // some connections must fail at once instead of retrying another backend
 	sources         []netip.Prefix // source prefixes for which the host has its own routing rules
 	privateRanges   string         // the setting private_ranges
 }
 
 func layoutOf(view names.View, uplinks []string) networkLayout {
 	if view.Network == nil {
-		return networkLayout{usesNoRetryMark: slices.ContainsFunc(view.Services, names.Service.IsPerCopyAddress), privateRanges: view.Access.PrivateRanges}
+		return networkLayout{privateRanges: view.Access.PrivateRanges}
 	}
 	return networkLayout{
 		view.Network.Range, view.Self.Block, view.Network.Port,
-		view.Network.Link == state.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil, view.Access.PrivateRanges,
+		view.Network.Link == state.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, nil, view.Access.PrivateRanges,
 	}
 }
 
 func (l networkLayout) equal(o networkLayout) bool {
 	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated &&
-		l.usesNoRetryMark == o.usesNoRetryMark && l.privateRanges == o.privateRanges && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
+		l.privateRanges == o.privateRanges && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
 func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -77,10 +74,6 @@ func (r *ruleset) addNetwork() {
 		same = append(same, nftables.SetElement{Key: slices.Concat(a.AsSlice(), a.AsSlice())})
 	}
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.nftSetByName(setSame), same))
-	r.addRegularChain(chainRefuse,
-		markNoRetry(),
-		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
-		exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
 
 	r.addSpoofGuard()
 	r.addVXLANSourceFilter()
@@ -239,16 +232,13 @@ func (r *ruleset) sourceNATRules() [][]expr.Any {
 }
 
 // markNoRetry returns expressions that mark a connection to fail at once if it is refused. Normally the backend's TCP reset
-// is dropped, so that the client resends its SYN and may reach another backend (see ruleToRetryRefusedConns).
+// is dropped, so that the client resends its SYN and may reach another backend (see addAnswerChains).
 func markNoRetry() []expr.Any {
 	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setAllowedBitInMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
 
 // matchWithoutNoRetryMark matches the connections that markNoRetry has not marked.
-func (r *ruleset) matchWithoutNoRetryMark() []expr.Any {
-	if !r.network.usesNoRetryMark {
-		return nil
-	}
+func matchWithoutNoRetryMark() []expr.Any {
 	return append(exprList(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), maskedEquals(nativeUint32(allowedPacketMark), nativeUint32(0))...)
 }
 

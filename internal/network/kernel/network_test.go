@@ -112,8 +112,8 @@ func TestIncrementalUpdatesEqualARebuiltTable(t *testing.T) {
 		if last = view; view.Network == nil {
 			continue
 		}
-		// Users save the ruleset, and load it at the next boot. nft prints the keys of numgen and jhash in two ways.
-		h.sh(`cd ` + t.TempDir() + `; nft list ruleset >saved; unshare -n sh -ec 'nft -f saved; nft list ruleset' | diff -I numgen -I jhash saved -`)
+		// Users save the ruleset, and load it at the next boot. nft prints the keys of the maps of backends in two ways.
+		h.sh(`cd ` + t.TempDir() + `; nft list ruleset >saved; unshare -n sh -ec 'nft -f saved; nft list ruleset' | diff -I 'dnat .* map {' saved -`)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/names"
 )
 
-func TestFallbackBackendIsOnAnotherHost(t *testing.T) {
+func TestAttemptsGoToOtherHostsAndThenToOtherBackends(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var backends []names.Backend
 		byHost := map[int]int{}
@@ -23,16 +23,21 @@ func TestFallbackBackendIsOnAnotherHost(t *testing.T) {
 			byHost[host]++
 		}
 
-		first, second := pairAcrossHosts(backends)
-		if want := map[bool]int{true: len(backends)}[len(byHost) > 1]; len(first) != want || len(second) != want {
-			t.Fatalf("%v and %v", first, second)
+		orders := planAttempts(backends)
+		if len(orders) != min(len(backends), maxAttempts) {
+			t.Fatalf("%d attempts", len(orders))
 		}
-		for i, b := range first {
-			if second[i].Host == b.Host {
-				t.Fatalf("%v follows %v", second[i], b)
+		even := len(orders) > 1 && 2*max(byHost[1], byHost[2], byHost[3], byHost[4]) <= len(backends)
+		for i, b := range backends {
+			if !slices.Contains(orders[0], b) || even && !slices.Contains(orders[1], b) {
+				t.Fatalf("%v gets no first or no second SYN: %v", b, orders)
 			}
-			if even := 2*max(byHost[1], byHost[2], byHost[3], byHost[4]) <= len(backends); even && !slices.Contains(second, b) {
-				t.Fatalf("%v gets no repeated SYN: %v", b, second)
+			tried, triedHosts := map[int]bool{}, map[string]bool{}
+			for attempt, order := range orders {
+				tried[order[i].N], triedHosts[order[i].Host] = true, true
+				if len(order) != len(backends) || len(tried) != attempt+1 || len(triedHosts) != min(attempt+1, len(byHost)) {
+					t.Fatalf("attempt %d at index %d: %v", attempt+1, i, orders)
+				}
 			}
 		}
 	})

@@ -24,6 +24,9 @@ const (
 	priorityTranslate = -110
 	priorityRefuse    = -50
 	prioritySource    = 110
+	priorityAnswers   = 120 // after source NAT
+
+	chainRefuse = "refuse"
 
 	// elementsPerMessage keeps a list of elements within the 64 KiB of a netlink attribute.
 	// The library truncates a longer one without an error.
@@ -98,9 +101,11 @@ func newRuleset(c *nftables.Conn, prefix netip.Prefix) *ruleset {
 func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 	r.conn.AddTable(r.table)
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.services, nil))
-	if r.addNetwork(); r.canRetry {
-		r.addRetryObjects()
-	}
+	r.addRegularChain(chainRefuse,
+		markNoRetry(),
+		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
+		exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
+	r.addNetwork()
 
 	toService := slices.Concat(r.loadDaddr(), r.matchServiceRange())
 	for _, h := range []struct {
@@ -115,10 +120,7 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 			append(rules,
 				slices.Concat(toService, r.loadDaddr(), exprList(&expr.Lookup{SourceRegister: reg, IsDestRegSet: true, SetName: mapName, SetID: r.services.ID})))...)
 		// A service address that is still untranslated here has no ready copy, so refuse the connection.
-		r.addBaseChain("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse,
-			slices.Concat(toService, matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
-			slices.Concat(toService, exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable})),
-			r.ruleToRetryRefusedConns())
+		r.addBaseChain("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse, slices.Concat(toService, goTo(chainRefuse)))
 	}
 
 	// Masquerade connections to services, because the backend's host may have no route back to a local container or to
@@ -130,6 +132,10 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 			&expr.Masq{},
 		}))...)
 	r.addBaseChain("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampMSSRule(), r.recordUnansweredSYNs())
+	r.addAnswerChains()
+	if r.canRetry {
+		r.addCountingChains() // after the sets that they use
+	}
 	r.addBaseChain("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.notrackInjectedSYNRule())
 
 	// Without this, a copy would answer a container on its own host from the bridge's address, and a UDP client would drop
@@ -160,17 +166,6 @@ func (r *ruleset) notrackInjectedSYNRule() []expr.Any {
 		matchTCPFlags(tcpSYN|tcpACK),
 		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpWindowOffset, Len: 2}), equals([]byte{0, 0}),
 		exprList(&expr.Notrack{}))
-}
-
-// ruleToRetryRefusedConns returns a rule that hides "connection refused" from clients, for example when a backend has just exited.
-// It drops the backend's TCP reset after conntrack has removed the connection. The client then resends its SYN, which is
-// load-balanced again.
-func (r *ruleset) ruleToRetryRefusedConns() []expr.Any {
-	return slices.Concat(
-		matchTCPFlags(tcpRST|tcpACK),
-		exprList(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
-		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctAssured|ctDNAT), nativeUint32(ctDNAT)),
-		r.matchServiceConnection(), r.matchWithoutNoRetryMark(), exprList(&expr.Verdict{Kind: expr.VerdictDrop}))
 }
 
 func (r *ruleset) addBaseChain(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
@@ -219,8 +214,8 @@ func (r *ruleset) changeServices(before, next names.View) {
 			}
 		}
 		// Forward undeclared ports too. They may simply be closed, so a refused connection is not retried.
-		if first, second := pairAcrossHosts(s.Others); first != nil && r.canRetry {
-			r.addRetryRules(chain, slices.Concat(matchProtocol(unix.IPPROTO_TCP), markNoRetry()), first, second)
+		if len(s.Others) > 1 && r.canRetry {
+			r.addRetryRules(chain, slices.Concat(matchProtocol(unix.IPPROTO_TCP), markNoRetry()), s.Others)
 		}
 		r.addBalancingRules(chain, anyProtocol, markNoRetry(), s.Others)
 	}
@@ -254,11 +249,14 @@ func (r *ruleset) addBalancingRules(chain *nftables.Chain, proto byte, match []e
 	if len(targets) == 0 {
 		return
 	}
-	if first, second := pairAcrossHosts(targets); first != nil && r.canRetry && proto == unix.IPPROTO_TCP {
-		r.addRetryRules(chain, match, first, second)
+	retries := proto == unix.IPPROTO_TCP && len(targets) > 1 && r.canRetry
+	if proto == unix.IPPROTO_TCP && !retries {
+		r.addRules(chain, r.ruleToRetryOnlyOnce(match))
+	}
+	if retries {
+		r.addRetryRules(chain, match, targets)
 	} else if len(targets) > 1 {
-		draw := exprList(&expr.Numgen{Register: reg, Modulus: uint32(len(targets)), Type: unix.NFT_NG_RANDOM})
-		r.addRules(chain, slices.Concat(match, draw, r.translateByIndex(targets)))
+		r.addRules(chain, slices.Concat(match, drawIndex(len(targets)), r.translateByIndex(targets)))
 	}
 
 	// Fall back to the first backend: a packet that is in the chain while a transaction replaces it finds the map empty.
@@ -270,6 +268,11 @@ func (r *ruleset) addBalancingRules(chain *nftables.Chain, proto byte, match []e
 	r.addRules(chain, slices.Concat(match, load, exprList(nat)))
 }
 
+// drawIndex loads a random number below n.
+func drawIndex(n int) []expr.Any {
+	return exprList(&expr.Numgen{Register: reg, Modulus: uint32(n), Type: unix.NFT_NG_RANDOM})
+}
+
 // translateByIndex sends a connection to the backend whose index is in reg. It adds a map, which the next rule must use.
 func (r *ruleset) translateByIndex(targets []names.Backend) []expr.Any {
 	hasPorts, kind := targets[0].Addr.Port() != 0, r.family.addrType
@@ -277,12 +280,16 @@ func (r *ruleset) translateByIndex(targets []names.Backend) []expr.Any {
 		kind = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
 	}
 
-	backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind}
+	backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind, Size: uint32(len(targets))}
 	elements := make([]nftables.SetElement, len(targets))
 	for i, b := range targets {
 		elements[i] = nftables.SetElement{Key: nativeUint32(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
 	}
-	r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
+	r.err = cmp.Or(r.err, r.conn.AddSet(backends, nil))
+	// The kernel takes more elements until a rule uses the map, but the library refuses them for an anonymous one.
+	for part := range slices.Chunk(elements, elementsPerMessage) {
+		r.err = cmp.Or(r.err, r.conn.SetAddElements(&nftables.Set{Table: r.table, Name: backends.Name, ID: backends.ID}, part))
+	}
 	return []expr.Any{
 		&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
 		r.translation(hasPorts),

@@ -16,7 +16,7 @@ import (
 
 // Unreachable copies are detected from real traffic, so an idle host needs no probes. Whenever a SYN is retransmitted, an
 // nftables rule adds its destination to a set, which the agent polls. For a SYN that addRetryRules sends to another
-// host, that destination is the service address or the published port.
+// backend, that destination is the service address or the published port.
 const (
 	// UnansweredFor is how long the destination of a retransmitted SYN stays in the nftables set.
 	UnansweredFor = 3 * time.Second
@@ -41,12 +41,16 @@ func (r *ruleset) unansweredSYNSet() *nftables.Set {
 // recordUnansweredSYNs creates an nftables set for the destinations of retransmitted SYNs, and returns the rule that fills it.
 // The rule must come after destination NAT.
 func (r *ruleset) recordUnansweredSYNs() []expr.Any {
-	set := r.unansweredSYNSet()
-	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
+	r.err = cmp.Or(r.err, r.conn.AddSet(r.unansweredSYNSet(), nil))
 	return slices.Concat(
 		matchTCPFlags(tcpSYN),
 		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctConfirmed|ctSeenReply), nativeUint32(ctConfirmed)),
-		r.loadDestination(firstWord), exprList(&expr.Dynset{SrcRegKey: firstWord, SetName: set.Name, SetID: set.ID, Operation: unix.NFT_DYNSET_OP_UPDATE}))
+		r.noteUnanswered())
+}
+
+// noteUnanswered adds the packet's destination to the set.
+func (r *ruleset) noteUnanswered() []expr.Any {
+	return append(r.loadDestination(firstWord), &expr.Dynset{SrcRegKey: firstWord, SetName: setUnanswered, Operation: unix.NFT_DYNSET_OP_UPDATE})
 }
 
 // ruleToRejectProbePort returns the rule that refuses connections to ProbePort.
