@@ -111,12 +111,45 @@ func (a App) checkSandboxExceptions(f field) {
 	}
 
 	for i, value := range s.ReadWritePaths {
-		for _, dir := range a.mountPoints(true) {
-			if pathtree.Within(hardening.Path(value), dir) {
-				f.at("read_write_paths").item(i).fail("%s is mounted with read_only; remove one of the two", syntax.Quote(dir))
-			}
+		if dir := a.readOnlyMountWith(hardening.Path(value)); dir != "" {
+			f.at("read_write_paths").item(i).fail("%s is mounted with read_only; remove one of the two", syntax.Quote(dir))
 		}
 	}
+	a.checkPathsStayReadOnly(f.at("no_exec_paths"), s.NoExecPaths, "/", nil)
+	a.checkPathsStayReadOnly(f.at("exec_paths"), s.ExecPaths, "/usr/lib", programDirs)
+}
+
+// programDirs hold the programs and libraries of a host.
+var programDirs = []string{"/usr", "/opt", "/bin", "/sbin", "/lib", "/lib64"}
+
+// checkPathsStayReadOnly validates exec_paths or no_exec_paths, whose paths systemd makes writable. The driver prevents that
+// only for allowedPath and below allowedDirs.
+func (a App) checkPathsStayReadOnly(f field, values []string, allowedPath string, allowedDirs []string) {
+	own := append(a.mountPoints(false), "/tmp", "/var/tmp", "/dev", "/dev/shm")
+	if a.Run.RuntimeDir != "" {
+		own = append(own, "/run/"+a.Run.RuntimeDir)
+	}
+	for i, value := range values {
+		p := hardening.Path(value)
+		isAllowed := p == allowedPath || slices.ContainsFunc(allowedDirs, func(dir string) bool { return pathtree.Within(p, dir) })
+		switch dir := a.readOnlyMountWith(p); {
+		case slices.Contains(own, p):
+		case dir != "":
+			f.item(i).fail("systemd would make this part of a read-only mount writable; name %s as a whole", syntax.Quote(dir))
+		case a.Run.User == "" && !isAllowed:
+			f.item(i).fail("systemd would let the private user write to %s; name %s, /tmp or a whole volume or mount, or set run.user", syntax.Quote(p), allowedPath)
+		}
+	}
+}
+
+// readOnlyMountWith returns the path of a read-only volume or mount in which p lies, or "".
+func (a App) readOnlyMountWith(p string) string {
+	for _, dir := range a.mountPoints(true) {
+		if pathtree.Within(p, dir) {
+			return dir
+		}
+	}
+	return ""
 }
 
 // agentDirs hold the directories, packages, files and secrets of copies on a host with the default data_dir.

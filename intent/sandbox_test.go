@@ -86,6 +86,13 @@ func TestSandboxThatLoosensOrBreaksItsAppIsRefused(t *testing.T) {
 		"needs CAP_NET_BIND_SERVICE":  func(a *App, s *Sandbox) { a.Ports, s.CapabilityBoundingSet = lowPort, []string{"none"} },
 		"a number from 1":             func(_ *App, s *Sandbox) { s.TasksMax = -1 },
 		"at most 256":                 func(_ *App, s *Sandbox) { s.ReadOnlyPaths = make([]string, 257) },
+		`user write to "/srv"`:        func(a *App, s *Sandbox) { a.Run.User, s.NoExecPaths = "", []string{"/srv"} },
+		`user write to "/tmp/link"`: func(a *App, s *Sandbox) {
+			a.Run.User, s.NoExecPaths, s.ExecPaths = "", []string{"/"}, []string{"/tmp/link"}
+		},
+		`name "/srv" as a whole`: func(a *App, s *Sandbox) {
+			a.Mounts, s.ExecPaths = map[string]Mount{"/srv": {Host: "/srv", ReadOnly: true}}, []string{"/srv/bin"}
+		},
 		"is mounted with read_only": func(a *App, s *Sandbox) {
 			a.Mounts, s.ReadWritePaths = map[string]Mount{"/srv": {Host: "/srv", ReadOnly: true}}, []string{"-/srv/up"}
 		},

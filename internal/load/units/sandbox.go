@@ -197,7 +197,7 @@ func (s *service) keepDirectoriesWritable(settings []setting) {
 func (s *service) noteCommandsOutsideSandbox(settings []setting) {
 	for _, st := range settings {
 		prefixes := strings.TrimSuffix(st.value, strings.TrimLeft(st.value, "-@:+!|"))
-		isOutside := st.key == "PermissionsStartOnly" && isTrue(st.value) || strings.HasPrefix(st.key, "Exec") && strings.Contains(prefixes, "+")
+		isOutside := st.key == "PermissionsStartOnly" && isTrue(st.value) || strings.HasPrefix(st.key, "Exec") && !isProtection(st.key) && strings.Contains(prefixes, "+")
 		if isOutside && s.isRoot() {
 			s.note(st, "all commands of an app run in its sandbox; remove the keys of the block that this command cannot work with")
 		}

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // addSandbox returns the properties of a copy or of a command, with the settings of its sandbox. path and argv are the
@@ -45,6 +45,7 @@ func (d *Driver) addSandbox(ctx context.Context, p *preparedStart, path string, 
 		admitKeeper(&block, spec)
 	}
 	keepExistingLimits(&block, spec, host.tasksMax, noExecMounts)
+	props = append(props, readOnlyBindProps(&block, spec)...)
 	for _, s := range hardening.Read(&block) {
 		if s.Kind == hardening.Capabilities {
 			props = limitCapabilities(props, s.Allowed(s.Values))

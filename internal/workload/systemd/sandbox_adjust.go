@@ -3,13 +3,17 @@
 package systemd
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/internal/workload/program"
 )
 
 // The functions of this file change a shallow copy of an app's block, so they never write to its lists.
@@ -69,28 +73,36 @@ func keepExistingLimits(block *intent.Sandbox, spec workload.Spec, defaultTasksM
 	}
 
 	// ExecPaths= would also lift the option noexec from the host's mounts.
-	block.ExecPaths = slices.DeleteFunc(slices.Clone(block.ExecPaths), func(value string) bool { return isOnNoExecMount(hardening.Path(value)) })
+	block.ExecPaths = slices.DeleteFunc(slices.Clone(block.ExecPaths), func(value string) bool { return isOnNoExecMount(hardening.Path(value), spec) })
 	for _, mount := range noExecMounts {
 		if slices.ContainsFunc(block.ExecPaths, func(value string) bool { return pathtree.Within(mount, hardening.Path(value)) }) {
 			block.NoExecPaths = append(slices.Clip(block.NoExecPaths), "-"+mount)
 		}
 	}
-
-	// systemd leaves a path writable if it has a setting of its own, even below a read-only directory.
-	for _, value := range slices.Concat(block.ExecPaths, block.NoExecPaths) {
-		if isReadOnlyWithoutSandbox(hardening.Path(value), spec) {
-			block.ReadOnlyPaths = append(slices.Clip(block.ReadOnlyPaths), value)
-		}
-	}
 }
 
-// isReadOnlyWithoutSandbox reports whether a path must stay read-only. For a private user that includes the paths below its
-// writable directories, where the copy could put a link to any other path.
-func isReadOnlyWithoutSandbox(path string, spec workload.Spec) bool {
-	if spec.User != "" {
-		return slices.ContainsFunc(spec.Binds, func(b workload.Bind) bool { return b.ReadOnly && b.Covers(path) })
+// readOnlyBindProps keeps the paths of ExecPaths= and NoExecPaths= read-only, which systemd leaves writable even under
+// ProtectSystem=strict. It skips the paths that a named user has declared: they behave as in a unit file. ReadOnlyPaths= cannot
+// do this, because systemd drops such a path below a read-only directory, together with its other settings.
+func readOnlyBindProps(block *intent.Sandbox, spec workload.Spec) (props []property) {
+	ownDirs := []string{"/tmp", "/var/tmp", "/dev", "/proc", "/sys", cmp.Or(spec.Settings.RuntimePath(), "/tmp")}
+	for _, v := range spec.Volumes {
+		ownDirs = append(ownDirs, v.Path)
 	}
-	return !slices.Contains([]string{"/tmp", "/var/tmp", "/dev", "/dev/shm", spec.Settings.RuntimePath()}, path) &&
-		!slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return v.Path == path }) &&
-		!slices.ContainsFunc(spec.Binds, func(b workload.Bind) bool { return b.Path == path })
+	for _, b := range spec.Binds {
+		ownDirs = append(ownDirs, b.Path)
+	}
+
+	declared := slices.Concat(spec.Sandbox.ExecPaths, spec.Sandbox.NoExecPaths)
+	for _, value := range slices.Concat(block.ExecPaths, block.NoExecPaths) {
+		path := hardening.Path(value)
+		switch {
+		case path == "/", strings.ContainsAny(path, program.UnitSyntax):
+		case spec.User != "" && (slices.Contains(declared, value) || block.ProtectSystem == "" && len(block.ReadOnlyPaths) == 0):
+		case slices.ContainsFunc(ownDirs, func(dir string) bool { return pathtree.Within(path, dir) }):
+		default:
+			props = append(props, prop("BindReadOnlyPaths", []bindPath{{Source: path, Path: path, Optional: path != value, Flags: unix.MS_REC}}))
+		}
+	}
+	return props
 }

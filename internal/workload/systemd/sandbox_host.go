@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"unsafe"
@@ -13,6 +14,7 @@ import (
 	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/internal/lib/procfs"
 	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
@@ -82,7 +84,15 @@ func readNoExecMounts(spec workload.Spec) (points []string, _ error) {
 	return points, nil
 }
 
-func isOnNoExecMount(path string) bool {
-	var fs unix.Statfs_t
-	return unix.Statfs("/proc/1/root"+path, &fs) == nil && fs.Flags&unix.ST_NOEXEC != 0
+// isOnNoExecMount reports whether a path of a copy lies on a mount with the option noexec, or would if it existed.
+func isOnNoExecMount(path string, spec workload.Spec) bool {
+	if slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return pathtree.Within(path, v.Path) }) {
+		path = varLib
+	}
+	for path = spec.ToHostPath(path); ; path = filepath.Dir(path) {
+		var fs unix.Statfs_t
+		if err := unix.Statfs("/proc/1/root"+path, &fs); err == nil || path == filepath.Dir(path) {
+			return fs.Flags&unix.ST_NOEXEC != 0
+		}
+	}
 }

@@ -113,7 +113,7 @@ func TestSandboxEqualsTheSameLinesInAUnitFileAlsoAfterAReload(t *testing.T) {
 }
 
 // deniedByStrictest fails unless it runs in the strictest sandbox.
-const deniedByStrictest = `{ /usr/bin/id || test -r /etc/apt/sources.list || test -e /proc/meminfo || test -w /etc; } 2>/dev/null && exit 9; `
+const deniedByStrictest = `{ /usr/bin/id || test -r /etc/apt/sources.list || test -e /proc/meminfo || test -w /etc || test -w /usr/lib64; } 2>/dev/null && exit 9; `
 
 func TestCopyLivesUnderTheStrictestSandbox(t *testing.T) {
 	needSystemd(t)
@@ -167,7 +167,9 @@ func checkLifeInSandbox(t *testing.T, d *Driver, app, user string, singleton boo
 		t.Errorf("the copy is %+v\n%s", h.Instance(), status)
 	}
 
-	if out, err := d.Exec(ctxFor(t), s, sh(work)); err != nil || string(out) != "file secret\n" {
+	withShell := s
+	withShell.Sandbox = strictestSandbox("sh")
+	if out, err := d.Exec(ctxFor(t), withShell, sh(work)); err != nil || string(out) != "file secret\n" {
 		t.Errorf("a check: %v, %q", err, out)
 	}
 	if _, err := d.Exec(ctxFor(t), s, []string{"id"}); err == nil || !strings.Contains(err.Error(), "sandbox.exec_paths must list it") {
@@ -195,18 +197,20 @@ func checkLifeInSandbox(t *testing.T, d *Driver, app, user string, singleton boo
 func TestSandboxLoosensNothing(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
-	shared := volumePath(t)
+	const shared = "/opt/ganglion-sandbox-test"
+	t.Cleanup(func() { os.RemoveAll(shared) })
 	mustRun(t, "sh", "-ec", `mkdir -m 777 $0 $0/open $0/noexec; mount -t tmpfs -o noexec none $0/noexec; cp /bin/true $0/noexec`, shared)
 	t.Cleanup(func() { _ = syscall.Unmount(shared+"/noexec", syscall.MNT_DETACH) })
 
 	// The script prints each right that it has.
-	script := fmt.Sprintf(`exec 2>/dev/null; touch %s/open/x && echo writes; %[1]s/noexec/true && echo executes; ls %[2]s && echo lists
+	script := fmt.Sprintf(`exec 2>/dev/null; touch %s/open/x || touch %[1]s/noexec/x && echo writes
+		 %[1]s/noexec/true && echo executes; ls %[2]s && echo lists
 		grep CapBnd /proc/self/status | grep -v 0000000000000000; true`, shared, d.dirs.units)
 	for n, block := range []intent.Sandbox{
 		{ProtectSystem: "true", ProtectHome: "read-only", CapabilityBoundingSet: []string{"CAP_SYS_ADMIN"}, PrivateUsers: true},
 		{CapabilityBoundingSet: []string{"~CAP_CHOWN"}, ReadWritePaths: []string{shared}},
-		{NoExecPaths: []string{shared + "/open"}, ExecPaths: []string{shared + "/noexec/true"}},
-		{NoExecPaths: []string{"/etc"}, ExecPaths: []string{shared}},
+		{NoExecPaths: []string{"/"}, ExecPaths: []string{"/usr", shared + "/open", shared + "/noexec/true"}},
+		{NoExecPaths: []string{"/"}, ExecPaths: []string{"/usr", shared}},
 	} {
 		s := specOf("web", n, []string{"sleep", "1000"})
 		s.Sandbox = &block
