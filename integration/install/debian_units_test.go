@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/load/units"
+	"github.com/ganglion-mesh/ganglion/internal/spec/hardening"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
@@ -65,9 +66,10 @@ func TestDebianUnitsConvert(t *testing.T) {
 		if intents, err := hcl.Parse(file, result.HCL); err != nil || intents.Validate() != nil {
 			t.Errorf("%s: %v", file, errors.Join(err, intents.Validate()))
 		}
-		for _, line := range regexp.MustCompile(`(?m)^(Protect\w+|SystemCallFilter|PrivateDevices)=(yes|true|strict|full|[@~])`).FindAllString(string(text), -1) {
-			if !strings.Contains(string(result.HCL), "# "+line) && !strings.Contains(string(text), "\nDynamicUser=") {
-				t.Errorf("%s: nothing names %s", file, line)
+		kept := hardening.Read(result.Apps[0].Sandbox)
+		for _, m := range regexp.MustCompile(`(?m)^(Protect\w+|SystemCallFilter|PrivateDevices)=(yes|true|strict|full|[@~])`).FindAllStringSubmatch(string(text), -1) {
+			if !slices.ContainsFunc(kept, func(s hardening.Setting) bool { return s.Name == m[1] }) {
+				t.Errorf("%s: the app lacks %s: %v", file, m[0], result.Risks())
 			}
 		}
 	}
@@ -141,7 +143,7 @@ func clearIgnoredSIGPIPE(seen map[string]bool) {
 	}
 }
 
-// checkPrivateUserMovesIn moves in a unit whose StateDirectory is a link, and restores a protection as convert advises.
+// checkPrivateUserMovesIn moves in a unit whose StateDirectory is a link, with its protection.
 func checkPrivateUserMovesIn(h *host) {
 	h.write("/etc/systemd/system/tally.service", `[Service]
 DynamicUser=yes
@@ -153,7 +155,6 @@ ExecStart=/bin/sh -c 'echo run >>/var/lib/tally/runs; exec sleep 1000'
 	h.await(func() error { return runScript(h, "test -s /var/lib/tally/runs") })
 	h.must("systemctl", "stop", "tally")
 
-	h.write("/etc/systemd/system/ganglion-tally-.service.d/protect.conf", "[Service]\nProtectHostname=yes\n", 0o644)
 	h.must("sh", "-ec", "systemctl daemon-reload; systemctl cat tally | ganglion convert - >/root/tally.hcl; ganglion apply --copy-data /root/tally.hcl")
 
 	if runs := h.must("ganglion", "exec", "tally", "--", "cat", "/var/lib/tally/runs"); strings.Count(runs, "run") != 2 {

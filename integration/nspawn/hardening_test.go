@@ -30,6 +30,13 @@ func TestSandboxedAppsOnARealHost(t *testing.T) {
 	t.Run("addresses", func(t *testing.T) { checkAddressFilter(agent{Host: h, t: t}) })
 }
 
+// TestSandboxTestsPassOnDebian13 repeats the driver's tests of the sandbox with a later systemd, and with BPF.
+func TestSandboxTestsPassOnDebian13(t *testing.T) {
+	t.Parallel()
+	h := Boot(t, Options{Debian: Debian13, Engine: true})
+	runTests(t, h, "internal/workload/systemd", "TestSandboxLoosensNothing", "-test.v", "-test.run=Sandbox")
+}
+
 // hardenedServer is a unit of Debian, with scripts that store a value and find it again.
 type hardenedServer struct{ unit, write, read string }
 

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/program"
@@ -102,6 +103,18 @@ func TestCopyRunsAsItsDeclaredUserWithCapabilitiesOnlyForRoot(t *testing.T) {
 	s.ID.N, s.User = 2, "root"
 	if l := lookAs(t, d, s); !strings.HasPrefix(l.Status["Uid"], "0") || strings.Trim(l.Status["CapEff"], "0") == "" || l.Status["Umask"] != "0077" {
 		t.Errorf("root asked for: ids %q, capabilities %s, umask %s", l.Status["Uid"], l.Status["CapEff"], l.Status["Umask"])
+	}
+}
+
+func TestCopyAndCheckWithASandboxAreRefused(t *testing.T) {
+	d, s := fresh(t, Config{}), shell(1, "exit 0")
+	s.Sandbox = &intent.Sandbox{PrivateTmp: true}
+	_, startErr := d.Start(ctxOf(t), s, 1)
+	_, checkErr := d.Exec(ctxOf(t), s, s.Command)
+	for _, err := range []error{startErr, checkErr} {
+		if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "cannot enforce a sandbox") {
+			t.Errorf("%v, want a StartError about the sandbox", err)
+		}
 	}
 }
 

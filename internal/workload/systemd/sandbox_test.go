@@ -184,6 +184,9 @@ func checkLifeInSandbox(t *testing.T, d *Driver, app, user string, singleton boo
 		t.Error(err)
 	}
 
+	if user == "" && !singleton {
+		mustRun(t, "systemctl", "daemon-reload")
+	}
 	if err := h.Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
