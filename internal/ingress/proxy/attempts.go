@@ -24,9 +24,13 @@ type attempt struct {
 
 // RoundTrip chooses a copy and sends the request to it; while no copy is available, it waits. After a failed dial any
 // request goes to the next copy. A GET or HEAD that was already sent is repeated, as long as its client has had no byte.
+// A gRPC call is repeated if its copy has not processed it.
 func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
-	if e.waitStart = e.begun; r.Body != nil && !e.grpc {
-		e.upload = &upload{rest: &attemptBody{client: &e.client, limited: true}, totalBuffered: &e.server.buffered}
+	defer e.leaveQueue()
+	if e.waitStart = e.begun; e.grpc {
+		e.call = &callBody{pipe: newPipedBody(&clientBody{client: &e.client}), share: bufferShare{total: &e.server.buffered}}
+	} else if r.Body != nil {
+		e.upload = &upload{rest: &clientBody{client: &e.client, limited: true}, share: bufferShare{total: &e.server.buffered}}
 		r.Body = e.upload
 		if err := e.upload.buffer(r); err != nil {
 			return nil, err
@@ -34,13 +38,16 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		e.waitStart = time.Now()
 	}
 
-	failure := errNoCopy
+	failure, refusals := errNoCopy, 0
 	e.repeatable = r.Body == nil && !e.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	for {
 		table := e.server.routing.Load()
 		p := table.pools[e.target]
 		to := e.chooseCopy(p)
 		if to.backend == nil {
+			if !e.joinQueue() {
+				return nil, errQueueFull
+			}
 			if !e.waitForCopy(table, len(e.tried) > 0) {
 				return nil, failure
 			}
@@ -57,6 +64,16 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			timeout, ok := errors.AsType[net.Error](err)
 			e.backlog = e.backlog || ok && timeout.Timeout()
 		case errors.Is(err, errTrialFailed), e.repeatable && errors.Is(err, errSilent):
+		case errors.Is(err, errQueueFull), errors.Is(err, errCallTooLarge):
+			return nil, err
+		case errors.Is(err, errKeptConnClosed):
+			failure = errNoCopy
+			e.prepareRepeatOnNewConnection(p)
+		case errors.Is(err, errCallRefused):
+			if refusals++; refusals <= maxQuickRepeats {
+				e.allowRepeatAt(e.chosen)
+				failure, e.chosen = errNoCopy, nil
+			}
 		case e.grpc && !e.chosen.speaksGRPC.Load():
 			// This backend has never spoken gRPC, so do not count the failure against it. Otherwise anyone could make a
 			// plain HTTP app look broken by sending it gRPC requests.
@@ -68,6 +85,17 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
+}
+
+// prepareRepeatOnNewConnection follows the close of a kept connection, and holds nothing against the copy. The copy may also
+// have crashed while it ran the request. So this is the request's only repetition, and a client that is not sticky prefers
+// another copy.
+func (e *exchange) prepareRepeatOnNewConnection(p *pool) {
+	if e.sticky || !e.hasUntriedSoundCopy(p) {
+		e.allowRepeatAt(e.chosen)
+	}
+	e.chosen.health.forgetSent()
+	e.chosen, e.repeatable, e.waitStart = nil, false, time.Now()
 }
 
 // retryOnce sends a request again that a copy has broken off: to another copy if one accepts a connection, or else to the
@@ -132,15 +160,14 @@ func (e *exchange) sendAttempt(r *http.Request, p *pool, to choice) (*http.Respo
 	e.chosen, e.from.pinned, e.sent = to.backend, to.pinned, time.Time{}
 	if e.grpc {
 		e.sent = time.Now()
-		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
-		r.Body = &attemptBody{client: &e.client}
-		return to.sendGRPC(r)
+		return e.sendGRPC(r, to.endpoint)
 	}
 
 	to, conn, err := e.connectToFirstThatAnswers(p, to)
 	if err != nil {
 		return nil, err
 	}
+	e.leaveQueue()
 	e.chosen, e.from.pinned, e.sent = to.backend, to.pinned, time.Now()
 	a := &attempt{sent: e.sent, repeatable: e.repeatable, canFailOver: e.repeatable && e.hasUntriedCopy(p), first: first, pinned: to.pinned}
 

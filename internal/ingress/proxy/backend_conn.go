@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net"
@@ -25,6 +26,9 @@ const (
 	requestEndTimeout = 50 * time.Millisecond
 )
 
+// errKeptConnClosed is no fault of the copy: a server may close an idle connection at any time (RFC 9112, section 9.5).
+var errKeptConnClosed = errors.New("the copy has closed a kept connection")
+
 // backendConn is one HTTP/1 connection to a copy. It replaces http.Transport, which repeats requests by rules of its own
 // (even a POST with an Idempotency-Key), and whose two goroutines per connection cost a fifth of a request's CPU time.
 type backendConn struct {
@@ -33,8 +37,8 @@ type backendConn struct {
 	r           *bufio.Reader
 	w           *bufio.Writer
 	readLimit   int64
-	writeFailed bool // a write has failed
-	idleSince   time.Time
+	writeFailed bool      // a write has failed
+	idleSince   time.Time // zero during the first request
 }
 
 func newBackendConn(conn net.Conn) *backendConn {
@@ -101,10 +105,13 @@ func (c *backendConn) roundTrip(r *http.Request, a *attempt, idlePool *idleConns
 		go func() { lease.sent <- c.send(r) }()
 	} else if err := c.send(r); err != nil {
 		lease.Close()
-		return nil, err
+		return nil, c.markClosedWhileKept(err)
 	}
 
 	resp, err := c.receive(r)
+	if err != nil && c.readLimit == maxAnswerHeaderBytes { // no byte has arrived
+		err = c.markClosedWhileKept(err)
+	}
 	if err == nil && a.repeatable {
 		err = c.awaitFirstBytes(resp)
 	}
@@ -118,6 +125,15 @@ func (c *backendConn) roundTrip(r *http.Request, a *attempt, idlePool *idleConns
 		lease.body, lease.closeAfterResponse, resp.Body = resp.Body, resp.Close && lease.sent == nil, lease
 	}
 	return resp, nil
+}
+
+// markClosedWhileKept wraps an error before the first byte of an answer in errKeptConnClosed, if it is the end of a kept
+// connection.
+func (c *backendConn) markClosedWhileKept(err error) error {
+	if timeout, ok := errors.AsType[net.Error](err); c.idleSince.IsZero() || ok && timeout.Timeout() {
+		return err
+	}
+	return fmt.Errorf("%w: %w", errKeptConnClosed, err)
 }
 
 // awaitFirstBytes waits for the beginning of a body of known length. net/http would hold those bytes back in any case, and

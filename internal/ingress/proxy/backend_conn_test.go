@@ -2,12 +2,15 @@ package proxy
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -138,5 +141,98 @@ func TestIdleBackendConnectionIsClosedSoThatAPostIsNotBlocked(t *testing.T) {
 		get(c)
 		a := post(c)
 		want(t, "POST", fmt.Sprint(a.code, a.took), "200 0s")
+	})
+}
+
+// closingCopy answers one request on each connection. It closes the connection when the next request arrives.
+func (r *rig) closingCopy(text string) Backend {
+	type usedKey struct{}
+	return r.serve("v1", &http.Server{
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
+			return context.WithValue(ctx, usedKey{}, new(atomic.Bool))
+		},
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			time.Sleep(time.Millisecond)
+			if req.Context().Value(usedKey{}).(*atomic.Bool).Swap(true) {
+				panic(http.ErrAbortHandler)
+			}
+			io.WriteString(w, text)
+		}),
+	})
+}
+
+func TestStickyClientStaysWhenItsCopyClosesAKeptConnection(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		own, c := r.closingCopy("own"), r.client(1)
+		table := web(own, r.closingCopy("other"))
+		table.Routes[0].Sticky = true
+		r.SetTable(table)
+
+		for range 10 {
+			a := ask(c, request("GET", "http://web.test/", nil, "Cookie", "ganglion-"+cookieID("web:http")+"="+cookieID(own.Addr.String())))
+			want(t, "the answer", fmt.Sprint(a.body, a.header["Set-Cookie"], a.took <= 2*time.Millisecond), "own[] true")
+		}
+		want(t, "counts", r.counted(), "web/v1 map[200:10]")
+
+		// The substitute of a lost copy is kept too.
+		reached := map[string]bool{}
+		for range 10 {
+			reached[ask(c, request("GET", "http://web.test/", nil, "Cookie", "ganglion-"+cookieID("web:http")+"=gone")).body] = true
+		}
+		want(t, "substitutes", len(reached), 1)
+	})
+}
+
+func TestCloseOfKeptConnectionsMakesNoOutlier(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		closing, c := r.closingCopy("ok"), r.client(2)
+		burst := func() {
+			var all sync.WaitGroup
+			for range 4 * outlierStreak {
+				all.Go(func() { want(t, "GET", get(c).body, "ok") })
+			}
+			all.Wait()
+		}
+		r.SetTable(web(closing))
+		burst() // leaves kept connections
+		r.SetTable(web(closing, r.copy("v1", says("ok"))))
+		burst()
+
+		time.Sleep(minHangTime)
+		_, suspected := r.endpoints[closing.Addr].health.suspicion(time.Now())
+		want(t, "the copy is a suspect", suspected, false)
+	})
+}
+
+func TestCloseOfAKeptConnectionSendsNoRequestToAnOutlier(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var m moody
+		m.fails.Store(true)
+		r.SetTable(web(r.closingCopy("ok"), r.copy("v1", m.serve)))
+		c, failed := r.client(1), 0
+		for range 50 {
+			if get(c).body != "ok" {
+				failed++
+			}
+		}
+		want(t, "failures", failed, outlierStreak)
+	})
+}
+
+func TestGetWaitsForTheSuccessorOfACopyThatClosesAsItStops(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var stopping atomic.Bool
+		old, c := &http.Server{}, r.client(1)
+		old.Handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			if stopping.Swap(true) {
+				old.Close()
+			}
+		})
+		r.SetTable(web(r.serve("v1", old)))
+		get(c)
+
+		time.AfterFunc(time.Second, func() { r.SetTable(web(r.copy("v2", says("ok")))) })
+		want(t, "GET", get(c).body, "ok")
+		want(t, "counts", r.counted(), "web/v1 map[200:1], web/v2 map[200:1]")
 	})
 }

@@ -102,6 +102,19 @@ func (e *exchange) hasTriedHostOf(b *backend) bool {
 	return b.host != "" && slices.ContainsFunc(e.tried, func(o *backend) bool { return o.host == b.host })
 }
 
+// allowRepeatAt lets the request choose a copy again that it has tried.
+func (e *exchange) allowRepeatAt(b *backend) {
+	e.tried = slices.DeleteFunc(e.tried, func(o *backend) bool { return o.endpoint == b.endpoint })
+}
+
+// hasUntriedSoundCopy reports whether a copy in service could take the request, and shows no sign of a fault.
+func (e *exchange) hasUntriedSoundCopy(p *pool) bool {
+	return slices.ContainsFunc(p.backends, func(b backend) bool {
+		_, suspected := b.health.suspicion(time.Now())
+		return !suspected && b.avoidUntil.Load() == nil && !e.hasTried(&b)
+	})
+}
+
 // hasUntriedCopy reports whether another copy could take the request.
 func (e *exchange) hasUntriedCopy(p *pool) bool {
 	return slices.ContainsFunc(p.withSpares, func(b backend) bool { return !e.hasTried(&b) })

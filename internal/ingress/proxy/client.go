@@ -149,15 +149,13 @@ func (c *client) requestBodyState() (hasUnreadData bool, err error) {
 	return c.bodyUnread, c.bodyErr
 }
 
-// attemptBody is the request body for one attempt to send a request to a copy. Closing it leaves the client's body open for
-// the next attempt.
-type attemptBody struct {
+// clientBody reads the body of a request from its client, and records how that ends.
+type clientBody struct {
 	*client
 	limited bool // whether a slow body times out; false for gRPC, whose clients may be silent
-	closed  bool // guarded by client.mu
 }
 
-func (b *attemptBody) Read(p []byte) (int, error) {
+func (b *clientBody) Read(p []byte) (int, error) {
 	b.reading.Lock()
 	defer b.reading.Unlock()
 	if err := b.beginRead(); err != nil {
@@ -174,19 +172,19 @@ func (b *attemptBody) Read(p []byte) (int, error) {
 	b.inRead = false
 	if errors.Is(err, io.EOF) {
 		b.bodyUnread = false
-	} else if b.bodyErr == nil && !b.closed {
+	} else if b.bodyErr == nil {
 		b.bodyErr = err
 	}
 	return n, err
 }
 
-func (b *attemptBody) beginRead() error {
+func (b *clientBody) beginRead() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case !b.bodyUnread:
 		return io.EOF
-	case b.closed || b.ended:
+	case b.ended:
 		return http.ErrBodyReadAfterClose
 	}
 	b.inRead = true
@@ -217,15 +215,4 @@ func (c *client) readWithTimeout(p []byte) (int, error) {
 // interruptRead ends a read that is waiting, and reports whether there was one. The caller holds c.mu.
 func (c *client) interruptRead() bool {
 	return c.inRead && !c.ended && c.controller().SetReadDeadline(pastDeadline) == nil
-}
-
-// Close interrupts a pending read, because the Transport waits for that read when a copy ends a gRPC stream.
-func (b *attemptBody) Close() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.closed {
-		b.closed = true
-		b.interruptRead()
-	}
-	return nil
 }

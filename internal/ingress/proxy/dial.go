@@ -111,6 +111,8 @@ func (e *exchange) connectToFirstThatAnswers(p *pool, first choice) (choice, *ba
 			} else if next := e.nextCopy(p); e.isWorthADial(p, next) {
 				e.tried = append(e.tried, next.backend)
 				race.start(next)
+			} else if !e.joinQueue() {
+				return first, nil, errQueueFull
 			}
 
 		case <-e.request.Context().Done():

@@ -37,7 +37,9 @@ type exchange struct {
 	store   *requestStore // gets the request when it ends; nil without a route, and once it has the request
 
 	upload    *upload   // the buffered request body; nil if there is no body, and for gRPC
+	call      *callBody // the body of a gRPC call; otherwise nil
 	waitStart time.Time // when the wait for a copy began
+	queued    bool      // the request has a place in the queue of its app
 
 	target         appPort
 	routePath      string
@@ -147,8 +149,8 @@ func (e *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
 		code, text = http.StatusRequestTimeout, bodyErr.Error()
 	case e.request.Context().Err() != nil:
 		code, text = StatusClientLeft, "the client closed the connection"
-	case errors.Is(err, errNoCopy):
-		code, text = http.StatusServiceUnavailable, err.Error()
+	case errors.Is(err, errNoCopy), errors.Is(err, errQueueFull), errors.Is(err, errCallTooLarge):
+		code, text, e.chosen = http.StatusServiceUnavailable, err.Error(), nil // no copy is at fault
 		w.Header().Set("Retry-After", "5")
 	case errors.Is(err, errNoGRPC):
 		text = err.Error()
@@ -173,7 +175,11 @@ func (e *exchange) finish() {
 	defer e.decrementOpenRequests()
 	if e.upload != nil {
 		e.upload.Close()
-		e.upload.release()
+		e.upload.share.release()
+	}
+	if e.call != nil {
+		e.call.pipe.Close()
+		e.call.stopKeeping()
 	}
 	if e.stopStreamWatch != nil {
 		e.stopStreamWatch()

@@ -115,6 +115,15 @@ func (h *copyHealth) recordSent(from sender, now time.Time) {
 	h.unanswered.add(from, now)
 }
 
+// forgetSent undoes recordSent for a request that the copy has not accepted.
+func (h *copyHealth) forgetSent() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.unanswered.count--; h.unanswered.count <= 0 {
+		h.unanswered = streak{}
+	}
+}
+
 // recordAnswer records that an answer has begun, whatever its status.
 func (h *copyHealth) recordAnswer() {
 	h.mu.Lock()

@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -100,17 +99,14 @@ type endpoint struct {
 	waiting    atomic.Int32              // requests that await the beginning of their answer
 	speaksGRPC atomic.Bool
 	health     copyHealth
+
+	protocolErrors atomic.Int64 // the gRPC calls that the copy has reset with PROTOCOL_ERROR
 }
 
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
 	e := &endpoint{server: s, addr: addr.String(), id: cookieID(addr.String())}
 	e.listed, e.unlist = context.WithCancel(context.Background())
-	e.grpc = &http.Transport{
-		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
-		DisableCompression: true, IdleConnTimeout: idleTimeout, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
-		Protocols: new(http.Protocols),
-	}
-	e.grpc.Protocols.SetUnencryptedHTTP2(true)
+	e.grpc = e.newGRPCTransport()
 	return e
 }
 
@@ -142,18 +138,6 @@ func (e *endpoint) sendHTTP1(r *http.Request, c *backendConn, a *attempt) (*http
 	if err != nil && watched && s.cut.Load() {
 		e.avoid()
 		return nil, errSilent
-	}
-	return resp, err
-}
-
-// sendGRPC sends r once over HTTP/2. The request must have a body, if only an empty one: without
-// it the Transport repeats a request after some errors.
-func (e *endpoint) sendGRPC(r *http.Request) (*http.Response, error) {
-	r.URL.Scheme, r.URL.Host = "http", e.addr
-	resp, err := e.grpc.RoundTrip(r)
-	if err == nil {
-		e.speaksGRPC.Store(true)
-		e.avoidUntil.Store(nil)
 	}
 	return resp, err
 }

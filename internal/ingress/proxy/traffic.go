@@ -127,6 +127,7 @@ type requestCounter struct {
 	version     string
 	unusedSince time.Time // when this app version was removed from the routing table; guarded by Server.mu
 	open        atomic.Int64
+	queued      atomic.Int64 // the requests in the queue of the app; only the app-wide counter has them
 	// paths tracks the URL paths that have succeeded. It covers all versions of the app, so only the app-wide counter has
 	// it: the one whose version is "".
 	paths *brokenURLDetector

@@ -30,15 +30,30 @@ func bodyChunkTimeoutFor(h http.Header) time.Duration {
 	return bodyChunkTimeout
 }
 
+// bufferShare is one body's part of maxAllBuffered.
+type bufferShare struct {
+	total *atomic.Int64 // the bytes that all bodies hold
+	own   atomic.Int64
+}
+
+func (s *bufferShare) reserve(n int64) bool {
+	if s.total.Add(n) > maxAllBuffered {
+		s.total.Add(-n)
+		return false
+	}
+	s.own.Add(n)
+	return true
+}
+
+func (s *bufferShare) release() { s.total.Add(-s.own.Swap(0)) }
+
 // upload is a request body that is buffered before a copy is chosen. Application servers expect a proxy to do that: WSGI
 // apps treat a body without a length as empty, and a slow body makes a worker time out. Close may be called during Read.
 type upload struct {
 	pieces net.Buffers
 	rest   io.Reader
 	pipe   net.Conn // pipe through which a body of unknown length is read; otherwise nil
-
-	totalBuffered *atomic.Int64 // the bytes that all uploads hold
-	share         atomic.Int64  // this upload's share of totalBuffered
+	share  bufferShare
 }
 
 // buffer reads the body of r as far as the limits allow. If it has read the whole body, it sets r.ContentLength.
@@ -54,7 +69,7 @@ func (u *upload) buffer(r *http.Request) error {
 		defer func() { _ = piped.SetReadDeadline(time.Time{}) }() // clear the deadline; an error only means that the body has already ended
 	}
 
-	for size == 0 || size <= maxBuffered && u.reserve(pieceSize) {
+	for size == 0 || size <= maxBuffered && u.share.reserve(pieceSize) {
 		if u.pipe != nil {
 			_ = u.pipe.SetReadDeadline(time.Now().Add(min(bodyChunkTimeoutFor(r.Header), time.Until(deadline)))) // an error only means that the body has already ended
 		}
@@ -85,22 +100,11 @@ func readBodyChunk(r io.Reader, maxBytes int64) (piece []byte, err error) {
 	return piece, err
 }
 
-func (u *upload) reserve(n int64) bool {
-	if u.totalBuffered.Add(n) > maxAllBuffered {
-		u.totalBuffered.Add(-n)
-		return false
-	}
-	u.share.Add(n)
-	return true
-}
-
-func (u *upload) release() { u.totalBuffered.Add(-u.share.Swap(0)) }
-
 func (u *upload) Read(p []byte) (int, error) {
 	if n, _ := u.pieces.Read(p); n > 0 || len(p) == 0 { // its only error is io.EOF
 		return n, nil
 	}
-	u.release()
+	u.share.release()
 	return u.rest.Read(p)
 }
 
@@ -125,7 +129,9 @@ func newPipedBody(body io.Reader) *pipedBody {
 	b := &pipedBody{Conn: out}
 	go func() {
 		defer in.Close()
-		_, b.err = io.Copy(in, body)
+		buffer := pooledBuffers{}.Get()
+		defer pooledBuffers{}.Put(buffer)
+		_, b.err = io.CopyBuffer(in, body, buffer)
 	}()
 	return b
 }
