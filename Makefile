@@ -214,9 +214,9 @@ memory: deps
 rebuild: deps
 	$(HEAVY) -count=1 -v -run '^TestLargestMesh' -timeout 0 ./integration -rebuild-apps 10000
 
-# The same requests through nginx and through the ingress, to Debian's application servers.
+# The same requests through nginx and through the ingress, to Debian's application servers. Then servers that close their connections.
 servers: deps-servers
-	$(HEAVY) -count=1 -v -run '^TestIngressFailsNoMoreRequestsThanNginxForRealAppServers$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
+	$(HEAVY) -count=1 -v -run '^Test(IngressFailsNoMoreRequestsThanNginxForRealAppServers|RealServersThatCloseConnectionsLoseNoSessionAndNoCall)$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
 
 # The shop on examples/postgres, through faults and changes. STEPS is an expression that chooses steps.
 replicas: deps

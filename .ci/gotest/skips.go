@@ -58,6 +58,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestMeshRecoversFromPartialFaultsOfNetworkDiskAndCopies", "takes minutes: make partial runs it"},
 	{"integration/install", "TestHoursOfDeploysAndFaultsLeakNoResourcesAndLoseNoWrites", "takes hours: make endurance runs it"},
 	{"integration/https", "TestIngressFailsNoMoreRequestsThanNginxForRealAppServers", "takes minutes: make servers runs it"},
+	{"integration/https", "TestRealServersThatCloseConnectionsLoseNoSessionAndNoCall", "needs uWSGI and nginx: make servers runs it"},
 	{"integration/install", "TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults", "takes minutes: make replicas runs it"},
 	{"integration/projects", "TestThreeComposeProjectsOfRealSoftwareRunSideBySide", "takes minutes: make projects runs it"},
 	{"integration/projects", "TestWordPressMigratesFromDockerAndBack", "takes minutes: make movein runs it"},

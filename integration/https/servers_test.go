@@ -98,7 +98,8 @@ func TestIngressFailsNoMoreRequestsThanNginxForRealAppServers(t *testing.T) {
 	}
 }
 
-func startServers(t *testing.T) (_ *rig.Host, dir string, _ *x509.CertPool) {
+// copyServerFiles returns a directory with the files of testdata/servers, in which apps may write.
+func copyServerFiles(t *testing.T) string {
 	dir, err := os.MkdirTemp("", "servers") // the users of the apps cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +108,11 @@ func startServers(t *testing.T) (_ *rig.Host, dir string, _ *x509.CertPool) {
 	if err := errors.Join(os.CopyFS(dir, os.DirFS("testdata/servers")), os.Chmod(dir, os.ModeSticky|0o777)); err != nil {
 		t.Fatal(err)
 	}
-	r := rig.New(t, 1)
+	return dir
+}
+
+func startServers(t *testing.T) (_ *rig.Host, dir string, _ *x509.CertPool) {
+	dir, r := copyServerFiles(t), rig.New(t, 1)
 	r.Start()
 	h := r.Hosts[0]
 	pair, roots := selfSigned(t, "*.apps.test")

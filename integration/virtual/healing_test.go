@@ -103,7 +103,8 @@ func compareHealing(t *testing.T, h healingHistory, seed uint64, mayOverload boo
 	with, without = runHistory(t, h, seed, true, nil), runHistory(t, h, seed, false, nil)
 	moreRequests := with.Requests > without.Requests+toleratedRequests+with.Sent*toleratedPercent/100
 	if moreRequests && mayOverload && without.BeyondCapacity {
-		t.Logf("beyond its capacity, api has lost %d requests with healing, and %d without", with.Requests, without.Requests)
+		t.Logf("beyond its capacity, api has lost %d requests with healing, and %d without; at the end, %d and %d",
+			with.Requests, without.Requests, with.LastRequests, without.LastRequests)
 		moreRequests = !h.clientsRepeat && with.LastRequests > without.LastRequests+toleratedRequests+without.LastRequests*toleratedPercent/100
 	}
 	if moreRequests || with.Sessions > without.Sessions || with.Keys > without.Keys || with.Writes > without.Writes+toleratedWrites {
