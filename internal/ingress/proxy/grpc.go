@@ -2,13 +2,11 @@ package proxy
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"sync/atomic"
 )
 
 // maxQuickRepeats is how often a call that a copy has not processed is repeated at once. After that, the copy is treated
@@ -28,7 +26,7 @@ func (e *endpoint) newGRPCTransport() *http.Transport {
 			if err != nil {
 				return nil, err
 			}
-			return &protocolErrorCounter{Conn: conn, count: &e.protocolErrors}, nil
+			return &grpcConn{Conn: conn, protocolErrors: &e.protocolErrors}, nil
 		},
 		DisableCompression: true, IdleConnTimeout: idleTimeout, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
 		Protocols: new(http.Protocols),
@@ -69,43 +67,4 @@ func (e *exchange) sendGRPC(r *http.Request, to *endpoint) (*http.Response, erro
 	to.speaksGRPC.Store(true)
 	to.avoidUntil.Store(nil)
 	return resp, nil
-}
-
-// The layout of HTTP/2 frames (RFC 9113, sections 4.1 and 6.4).
-const (
-	frameHeaderSize   = 9
-	resetFrameSize    = frameHeaderSize + 4
-	resetFrameType    = 3
-	protocolErrorCode = 1
-)
-
-// protocolErrorCounter is an HTTP/2 connection that counts the streams that its peer resets with PROTOCOL_ERROR. The Transport
-// does not report them: it ignores HTTP2Config.CountError.
-type protocolErrorCounter struct {
-	net.Conn
-	count *atomic.Int64
-	frame []byte // the first bytes of the current frame
-	skip  int    // the bytes until the next frame
-}
-
-func (c *protocolErrorCounter) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	c.scan(p[:n])
-	return n, err
-}
-
-func (c *protocolErrorCounter) scan(p []byte) {
-	for len(p) > c.skip {
-		c.frame, p, c.skip = append(c.frame, p[c.skip]), p[c.skip+1:], 0
-		switch {
-		case len(c.frame) == frameHeaderSize && c.frame[3] != resetFrameType:
-			c.frame, c.skip = c.frame[:0], int(binary.BigEndian.Uint32(c.frame)>>8) // the length has 24 bits
-		case len(c.frame) == resetFrameSize:
-			if binary.BigEndian.Uint32(c.frame[frameHeaderSize:]) == protocolErrorCode {
-				c.count.Add(1)
-			}
-			c.frame = c.frame[:0]
-		}
-	}
-	c.skip -= len(p)
 }

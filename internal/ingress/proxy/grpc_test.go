@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -172,6 +174,40 @@ func TestRepeatedGRPCCallKeepsStreaming(t *testing.T) {
 	})
 }
 
+// A copy has sent GOAWAY and closed its socket. The ingress writes to it before it has read that frame.
+func TestGRPCCallIsRepeatedIfAWriteFailsBeforeGOAWAYIsRead(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		messages, send := io.Pipe()
+		var closed atomic.Bool
+		b, _ := r.framingCopy(1, 1, func(f *http2.Framer, stream uint32) {
+			closed.Store(true)
+			io.WriteString(send, "der")
+			send.Close()
+			time.Sleep(time.Millisecond)
+			closed.Store(false)
+			goAwayBefore(f, stream)
+		})
+		r.SetDialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := r.connect(ctx, network, address)
+			return brokenPipeConn{c, &closed}, err
+		})
+		r.SetTable(web(b))
+		want(t, "the reply", ask(r.client(2), grpcCall(io.MultiReader(strings.NewReader("or"), messages))).body, "order")
+	})
+}
+
+type brokenPipeConn struct {
+	net.Conn
+	broken *atomic.Bool
+}
+
+func (c brokenPipeConn) Write(p []byte) (int, error) {
+	if c.broken.Load() {
+		return 0, syscall.EPIPE
+	}
+	return c.Conn.Write(p)
+}
+
 func TestCopyThatRefusesEachGRPCCallFails(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		b, calls := r.framingCopy(1000, 1, resetWith(http2.ErrCodeRefusedStream))
@@ -199,10 +235,10 @@ func FuzzProtocolErrorsAreCountedWhereverReadsEnd(f *testing.F) {
 			framer.WriteRSTStream(1, http2.ErrCode(code))
 		}
 
-		c := protocolErrorCounter{count: new(atomic.Int64)}
+		c := grpcConn{protocolErrors: new(atomic.Int64)}
 		for frames.Len() > 0 {
 			c.scan(frames.Next(1 + int(readSize)))
 		}
-		want(t, "count", int(c.count.Load()), bytes.Count(codes, []byte{byte(http2.ErrCodeProtocol)}))
+		want(t, "count", int(c.protocolErrors.Load()), bytes.Count(codes, []byte{byte(http2.ErrCodeProtocol)}))
 	})
 }
