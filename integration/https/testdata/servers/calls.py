@@ -28,7 +28,7 @@ def call(address, name):
     once = grpc.insecure_channel(address, options).unary_unary("/test/Once")
 
     def outcome(number):
-        request = b"%d," % number * (10000 if number % 10 == 0 else 1)
+        request = b"call %d" % number
         try:
             return "ok" if once(request, timeout=60) == request else "wrong reply"
         except grpc.RpcError as e:
