@@ -99,6 +99,7 @@ func (w *world) deploy(healing bool, states map[string]hostState) {
 //
 // If the faults leave less capacity than load, healing sends the remaining copies more than they can do, because the mesh sheds
 // no load. With mayOverload, that overload must only end with the faults. Clients that retry can keep it up by themselves.
+// The bound of the ingress does not end it: the copies accept each connection, so the requests queue inside them.
 func compareHealing(t *testing.T, h healingHistory, seed uint64, mayOverload bool) (with, without losses) {
 	with, without = runHistory(t, h, seed, true, nil), runHistory(t, h, seed, false, nil)
 	moreRequests := with.Requests > without.Requests+toleratedRequests+with.Sent*toleratedPercent/100

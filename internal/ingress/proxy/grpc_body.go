@@ -29,7 +29,7 @@ func (b *callBody) newAttempt() io.ReadCloser {
 	return &callAttempt{body: b, replay: b.kept}
 }
 
-func (b *callBody) keep(p []byte) {
+func (b *callBody) keepBytes(p []byte) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch size := len(b.kept) + len(p); {
@@ -82,7 +82,7 @@ func (a *callAttempt) Read(p []byte) (int, error) {
 
 	a.replay = nil // frees the bytes, because a stream may last for days
 	n, err := a.body.pipe.Read(p)
-	a.body.keep(p[:n])
+	a.body.keepBytes(p[:n])
 	return n, err
 }
 

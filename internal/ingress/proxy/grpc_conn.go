@@ -36,13 +36,13 @@ func (c *grpcConn) Write(p []byte) (int, error) {
 
 func (c *grpcConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.scan(p[:n])
+	c.countProtocolErrors(p[:n])
 	return n, err
 }
 
-// scan counts the streams that the copy resets with PROTOCOL_ERROR. The Transport does not report them: it ignores
-// HTTP2Config.CountError.
-func (c *grpcConn) scan(p []byte) {
+// countProtocolErrors counts the streams that the copy resets with PROTOCOL_ERROR. The Transport does not report them: it
+// ignores HTTP2Config.CountError.
+func (c *grpcConn) countProtocolErrors(p []byte) {
 	for len(p) > c.skip {
 		c.frame, p, c.skip = append(c.frame, p[c.skip]), p[c.skip+1:], 0
 		switch {

@@ -237,7 +237,7 @@ func FuzzProtocolErrorsAreCountedWhereverReadsEnd(f *testing.F) {
 
 		c := grpcConn{protocolErrors: new(atomic.Int64)}
 		for frames.Len() > 0 {
-			c.scan(frames.Next(1 + int(readSize)))
+			c.countProtocolErrors(frames.Next(1 + int(readSize)))
 		}
 		want(t, "count", int(c.protocolErrors.Load()), bytes.Count(codes, []byte{byte(http2.ErrCodeProtocol)}))
 	})

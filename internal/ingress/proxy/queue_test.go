@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // burst sends n requests at once. The function that it returns waits for them, and counts them by status and duration.
@@ -61,6 +63,7 @@ func TestFullQueueRefusesOnlyItsOwnAppAndLetsItWake(t *testing.T) {
 }
 
 func TestQueueBoundsRequestsThatWaitForAConnection(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(Backend{Addr: deadHost, Version: "v1"}))
 		ctx, leave := context.WithTimeout(t.Context(), 3*time.Second)
@@ -73,6 +76,7 @@ func TestQueueBoundsRequestsThatWaitForAConnection(t *testing.T) {
 }
 
 func TestQueueRefusesNoBurstThatACopyAccepts(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		slow := r.copy("v1", func(http.ResponseWriter, *http.Request) { time.Sleep(10 * time.Second) })
 		slow.Host = "h2"
