@@ -19,12 +19,12 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide team symptoms language partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
+TRIALS   ?= guide team symptoms language partial lives memory rebuild ingress servers replicas projects movein firewalls sites neighbours timers address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale team mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms language partial lives memory rebuild endurance qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint vulncheck fuzz bench demo screenshots soak scale team mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours timers servers peers guide symptoms language partial lives memory rebuild endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -183,6 +183,10 @@ sites: deps deps-sites
 # The deb beside networkd, NetworkManager, resolved and needrestart. The first run installs them into an image.
 neighbours: deps
 	$(HEAVY) -count=1 -v -run '^TestCoexistsWithOtherHostSoftware$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
+
+# Converted units beside the originals, with a host that is off while their timers are due.
+timers: deps
+	$(HEAVY) -count=1 -v -run '^TestConvertedUnitsLiveLikeTheOriginals$$' -timeout 0 $(TESTFLAGS) ./integration/install -miss-timers
 
 # Singletons under 200 pairs of faults; make test-all takes each of the 36 combinations once.
 singletons: deps

@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/internal/copies"
 	"github.com/ganglion-mesh/ganglion/internal/copies/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pid1"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/netns"
@@ -100,6 +101,8 @@ func (m *meshMember) copiesConfig() copies.Config {
 		HasFiles: m.data.files.Check,
 		Volumes:  sharedVolumes{m.driver.dirs, m.data.Manager},
 		HostPath: m.copies.paths.Bind,
+
+		DescribeHostWait: pid1.DescribeWait,
 
 		Ingress: m.ingress.Adopt,
 		Dial:    m.cfg.seams().DialCopy,

@@ -57,6 +57,14 @@ type App struct {
 	NoBackup []string `json:"no_backup,omitempty"`
 
 	Sandbox *Sandbox `json:"sandbox,omitempty"`
+
+	// WaitFor is the units of systemd and the absolute paths on its host for which a copy waits before it starts. A unit
+	// delays the copy while it is being started. A path delays the copy until each file system at or above it is mounted.
+	WaitFor []string `json:"wait_for,omitempty"`
+
+	// MaxDelay is how long a due run waits for a leader, and then for a host, before it is missed. It requires Schedule. By
+	// default, a run waits 24 hours for a leader, and for a host until the next run is due.
+	MaxDelay Duration `json:"max_delay,omitempty" hcl:",nonzero"`
 }
 
 // Run is the process of a copy.
@@ -176,7 +184,7 @@ type Check struct {
 }
 
 // Restart controls how a host restarts a copy. The first restart is immediate, and later ones back off with jitter. The host
-// gives up only with Never.
+// gives up only with Never or RestartOnBoot.
 type Restart struct {
 	Limit      int      `json:"limit,omitempty"`                      // restarts within Window before an event reports needs_human; default 5
 	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // the period in which restarts count towards Limit; default 10m
@@ -184,9 +192,13 @@ type Restart struct {
 	// Never starts a copy, or a run of a job, only once: not again after a failure, a reboot or the loss of its host. In HCL,
 	// write limit = 0.
 	Never bool `json:"never,omitempty" hcl:",derived"`
-	// On is RestartOnExit (the default), or RestartOnFailure: a copy that exits with 0 is done.
+	// On is RestartOnExit (the default), RestartOnFailure or RestartOnBoot. With RestartOnFailure, a copy that exits with 0 is
+	// done. With RestartOnBoot, a copy that has ended in any way starts again only at the next boot of its host.
 	On string `json:"on,omitempty"`
 }
+
+// OnlyAtBoot reports whether a copy that has ended waits for the next boot of its host.
+func (r Restart) OnlyAtBoot() bool { return r.On == RestartOnBoot }
 
 // RunsOnce reports whether the app is no job, but its copies are never restarted.
 func (a App) RunsOnce() bool { return a.Restart.Never && !a.Once && a.Schedule == "" }
@@ -225,4 +237,7 @@ type Stop struct {
 	Signal string   `json:"signal,omitempty"`               // default SIGTERM, or that of the image
 	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
 	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // wait between a copy's removal from the service address and the signal, at least 1ms; default 1s with ports, else none
+
+	FirstSignal string `json:"first_signal,omitempty"` // a signal that the main process gets right before Signal
+	MainOnly    bool   `json:"main_only,omitempty"`    // only the main process gets Signal; when it has ended, the others are killed
 }

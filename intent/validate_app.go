@@ -46,6 +46,7 @@ func (a App) check(f field) {
 	a.checkLifecycle(f)
 	a.checkRoutes(f)
 	a.checkStartDependencies(f)
+	a.checkWaitFor(f.at("wait_for"))
 	a.checkNoBackup(f.at("no_backup"))
 	checkJob(f, a)
 	checkReflexes(f.at("reflexes"), a.Reflexes)
@@ -190,10 +191,13 @@ func (a App) checkLifecycle(f field) {
 		f.at("restart.limit").fail("a singleton is always restarted; write at least 1, or use once = true for a program that ends")
 	}
 	if a.Restart.On != "" {
-		f.at("restart.on").checkOneOf(a.Restart.On, RestartOnExit, RestartOnFailure)
+		f.at("restart.on").checkOneOf(a.Restart.On, RestartOnExit, RestartOnFailure, RestartOnBoot)
 	}
-	if a.Restart.On == RestartOnFailure && a.Singleton {
+	if (a.Restart.On == RestartOnFailure || a.Restart.OnlyAtBoot()) && a.Singleton {
 		f.at("restart.on").fail("a singleton is always restarted; for a program that ends, use once = true")
+	}
+	if a.Restart.OnlyAtBoot() && (a.Once || a.Schedule != "" || a.Restart.Never) {
+		f.at("restart.on").fail("a job or an app with limit = 0 does not run again at a boot; remove one of the settings")
 	}
 	f.at("restart.window").checkDuration(a.Restart.Window)
 	f.at("restart.backoff_max").checkDuration(a.Restart.BackoffMax)
@@ -231,9 +235,7 @@ func (a App) checkLifecycle(f field) {
 
 	f.at("disconnect.policy").checkOneOf(a.Disconnect.Policy, DisconnectReplace, DisconnectKeep)
 	f.at("disconnect.grace").checkDuration(a.Disconnect.Grace)
-	if a.Stop.Signal != "" {
-		f.at("stop.signal").checkStopSignal(a.Stop.Signal)
-	}
+	a.checkStopSignals(f.at("stop"))
 	f.at("stop.grace").checkDuration(a.Stop.Grace)
 	f.at("stop.delay").checkDuration(a.Stop.Delay)
 }

@@ -41,6 +41,7 @@ const (
 	// The values of Restart.On.
 	RestartOnExit    = "exit"    // a copy that ends is restarted
 	RestartOnFailure = "failure" // a copy that exits with 0 is done
+	RestartOnBoot    = "boot"    // a copy that ends starts again at the next boot
 
 	// The values of Update.Strategy and Update.OnFailure.
 	StrategyRolling   = "rolling"

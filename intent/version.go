@@ -7,10 +7,11 @@ import (
 )
 
 // Version returns the first 12 hex digits of a hash over the settings that a running copy depends on: its process,
-// ports, resources, checks, sandbox, restart.on, the paths of its volumes and the versions of its secrets, with defaults filled
-// in. Two apps with equal versions can take over each other's copies without a restart.
+// ports, resources, checks, sandbox, restart.on, stop.first_signal, stop.main_only, the paths of its volumes and the versions of
+// its secrets, with defaults filled in. Two apps with equal versions can take over each other's copies without a restart.
 //
-// The hash leaves out the fields count, place, update, stop, disconnect, after and no_backup. It also leaves out the restart limits,
+// The hash leaves out the fields count, place, update, the rest of stop, disconnect, after, wait_for, max_delay and
+// no_backup. It also leaves out the restart limits,
 // reflexes, routes, a job's timeout, same_on_all_hosts of mounts, and the service numbers, scrape paths, clients and publishing
 // of ports. Changing any of these restarts nothing.
 //
@@ -35,9 +36,11 @@ func (a App) Version() string {
 		Views     map[string]Volume `json:"views,omitempty"`
 		RestartOn string            `json:"restart_on,omitempty"`
 		Sandbox   *Sandbox          `json:"sandbox,omitempty"`
+		Stop      Stop              `json:"stop,omitzero"`
 	}{
 		a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets,
 			a.Once || a.Schedule != ""), a.Files, mountsForVersionHash(a.Mounts), volumesForVersionHash(a.Volumes), a.Restart.On, a.Sandbox,
+		Stop{FirstSignal: a.Stop.FirstSignal, MainOnly: a.Stop.MainOnly},
 	})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])

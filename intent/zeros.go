@@ -48,8 +48,8 @@ func (f field) rejectExplicitZeros(key string, written, withDefaults any) {
 			f.fail("zero means the default, %v; for a job that is never tried again write \"never\": true", withDefaults)
 		case isNumber && withDefaults != nil && !isZero(withDefaults):
 			f.fail("zero means the default, %v; write at least 1, or leave it out", withDefaults)
-		case withDefaults != nil && !isZero(withDefaults), key == "delay", key == "after_timeout":
-			// Normalize does not fill in the defaults of delay and after_timeout
+		case withDefaults != nil && !isZero(withDefaults), key == "delay", key == "after_timeout", key == "max_delay":
+			// Normalize does not fill in the defaults of these keys
 			f.fail("zero means the default; write 1ms for the shortest, or leave it out")
 		}
 	}

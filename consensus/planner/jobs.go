@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/spec/cron"
 )
 
-// maxRunLateness is how late a scheduled run may still begin after a time without a leader. Several missed due times
-// result in one run.
+// maxRunLateness is how late a scheduled run may still begin after a time without a leader, unless the job has a
+// max_delay. Several missed due times result in one run.
 const maxRunLateness = 24 * time.Hour
 
 // jobPlanner begins, places and concludes the runs of jobs.
@@ -127,7 +127,9 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 
 	c := a.currentRunCopy()
 	if c == nil {
-		p.placeRun(a)
+		if !p.giveUpLateRun(a) {
+			p.placeRun(a)
+		}
 		return
 	}
 	if a.frozen || a.isGroupMoving() {
@@ -150,6 +152,23 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 		}
 		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementRequestFor(c.Key(), c.Version, c.Ports)))
 	}
+}
+
+// giveUpLateRun ends a due run that has waited for a host for max_delay, and reports whether it did.
+func (p *jobPlanner) giveUpLateRun(a *appPlan) bool {
+	run, now := a.Job.Run, p.view.obs.Now
+	if a.Spec.MaxDelay == 0 || run.Due == 0 || now.IsZero() {
+		return false
+	}
+	if left := timeFromUnix(run.Began).Add(a.Spec.MaxDelay.Std()).Sub(now); left > 0 {
+		p.draft.wakeAfter(left)
+		return false
+	}
+	p.draft.runs = append(p.draft.runs, state.RunRecord{
+		App: a.Spec.Name, Of: run.Index, At: now.Unix(), Outcome: topology.RunFailed,
+		Why: "it was missed: no host took it within the max_delay of " + a.Spec.MaxDelay.String(),
+	})
+	return true
 }
 
 // beginIfDue records that a job's run begins, or why a due run does not. It reports whether there was anything to
@@ -242,10 +261,11 @@ func (p *jobPlanner) beginScheduledRun(a *appPlan, r state.RunRecord) bool {
 	}
 
 	// If several scheduled runs were missed, start only the most recent one.
-	due := sched.Last(latest(from, now.Add(-maxRunLateness)), now)
+	lateness := cmp.Or(a.Spec.MaxDelay.Std(), maxRunLateness)
+	due := sched.Last(latest(from, now.Add(-lateness)), now)
 	if due.IsZero() { // a run was due, but too long ago
-		r.From, r.Passed = now.Add(-maxRunLateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there",
-			formatTime(next), intent.Duration(maxRunLateness))
+		r.From, r.Passed = now.Add(-lateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there",
+			formatTime(next), intent.Duration(lateness))
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}

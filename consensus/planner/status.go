@@ -215,6 +215,8 @@ func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		}
 		if c.isStoppedByUser() && o.State == topology.CopyStopped && !a.IsJob() {
 			o.Why, cs.StoppedBy = c.stoppedText(), c.stoppedByRule()
+		} else if cs.GaveUp && a.Spec.Restart.OnlyAtBoot() {
+			o.Why += "; it is restarted only at a boot; to run it again: " + c.startCommand()
 		} else if cs.GaveUp {
 			o.Why += "; it is never restarted; to run it again: " + c.startCommand()
 		}

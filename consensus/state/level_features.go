@@ -44,6 +44,11 @@ var features = []Feature{
 		Level: WriterLevel, Name: "restart.limit = 0 without a job", Fields: []string{"state.PutIntents.RunsOnce", "state.Placement.Ended"},
 		form: formOf(intent.App.RunsOnce), onHosts: true,
 	},
+	{Level: WriterLevel, Name: `restart.on = "boot"`, form: formOf(intent.Restart.OnlyAtBoot), onHosts: true},
+	{Level: WriterLevel, Name: "wait_for of an app", Fields: []string{"intent.App.WaitFor"}, onHosts: true},
+	{Level: WriterLevel, Name: "max_delay of a job", Fields: []string{"intent.App.MaxDelay"}},
+	{Level: WriterLevel, Name: "stop.first_signal", Fields: []string{"intent.Stop.FirstSignal"}, onHosts: true},
+	{Level: WriterLevel, Name: "stop.main_only", Fields: []string{"intent.Stop.MainOnly"}, onHosts: true},
 	{Level: WriterLevel, Name: `max_error_rate = "100%"`, form: formOf(intent.Update.IgnoresErrors)},
 	{Level: WriterLevel, Name: "a move with the files of $STATE_DIR", Fields: []string{
 		"state.MoveCopy.Files", "state.Transfer.Files", "state.AdvanceTransfer.Failed", "state.Placement.FilesFrom",

@@ -414,6 +414,7 @@ app "all" {
 		"app.NoBackup": true, "app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
 		"app.Sandbox": true, "app.Run.ExtraHosts": true, "app.Run.DNS": true, "app.Run.DropCapabilities": true, "app.Run.NoNewPrivileges": true,
 		"app.Run.Groups": true, "app.Run.Ulimits": true, "app.Run.Build": true, "app.Routes": true,
+		"app.WaitFor": true, "app.MaxDelay": true, "app.Stop.FirstSignal": true, "app.Stop.MainOnly": true,
 		"app.Update.MaxErrorRate": true, "app.Update.Order": true, "app.Run.Pull": true,
 		"app.Update.MinReady": true, "app.Checks[].Selects": true, "app.Ports[].Peers": true, "app.Ports[].Of": true,
 		"app.Update.Parallel": true, "app.Update.Canary": true, "app.Update.OnFailure": true, "app.Checks[].Path": true,

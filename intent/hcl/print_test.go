@@ -382,6 +382,19 @@ app "night" {
   }
 }
 
+app "prune" {
+  schedule  = "@daily"
+  wait_for  = ["time-sync.target", "/mnt/backups"]
+  max_delay = "1m"
+  run {
+    command = ["/bin/prune"]
+  }
+  stop {
+    first_signal = "SIGQUIT"
+    main_only    = true
+  }
+}
+
 app "move" {
   once               = true
   ttl_after_finished = "24h"

@@ -91,7 +91,8 @@ func outcome(lines, known []string) string {
 	}
 	if problems, ok := errors.AsType[*hcl.Error](err); ok {
 		for i, p := range problems.Problems { // that release cut a message sooner, and a later field would move the cut
-			problems.Problems[i].Why = clip.Runes(strings.NewReplacer("no_backup, ", "", ", sandbox", "").Replace(p.Why), 301)
+			later := strings.NewReplacer("no_backup, ", "", ", sandbox", "", ", wait_for, max_delay", "", "exit, failure or boot", "exit or failure")
+			problems.Problems[i].Why = clip.Runes(later.Replace(p.Why), 301)
 		}
 		return takesList.ReplaceAllStringFunc(fmt.Sprintln(problems.Problems), func(list string) string {
 			list = strings.Replace(list, ", keep_first, file, owner, mode", "", 1)  // later fields of a volume, whose names other blocks have too

@@ -68,7 +68,7 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 	}
 	policy.Stable = cfg.Stable
 	assigned.target = workload.DesiredState{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.ReloadPolicy(p.Reload)}
-	if policy.Never {
+	if app.RunsOnce() {
 		assigned.target.Ended = (*workload.RunEnd)(p.Ended)
 	}
 	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
@@ -84,6 +84,7 @@ func newCopyAssignment(cfg *Config, a state.Assignment) copyAssignment {
 		MayEnd:   policy.MayEnd && !policy.Never,
 		Once:     policy.Once || policy.Never,
 	}
+	assigned.spec.Settings.WaitFor, assigned.spec.Settings.Stop = workload.JoinWaitFor(app.WaitFor), workload.StopSettingsOf(app)
 	if app.HasPeers() && app.KeepsData() {
 		assigned.spec.Empty = string(a.WhyVolumesAreEmpty())
 	}

@@ -64,6 +64,8 @@ type Config struct {
 	// HostPath returns the bind mount for a path of the host, if the host allows that path and has it. The caller fills in
 	// the mount's Path. ok is false for an optional path that the host lacks. If HostPath is nil, the host allows no paths.
 	HostPath func(intent.Mount) (b workload.Bind, ok bool, err error)
+	// DescribeHostWait says for which entry of an app's wait_for a start must wait, or returns "". Nil: for none.
+	DescribeHostWait func(ctx context.Context, entries []string) string
 	// Emit records an event and returns its id, or "" on failure. It is called from many goroutines, including between a
 	// copy's exit and its restart. To keep restarts fast, it may do only one write without a flush, and must not wait or
 	// wake other goroutines. The returned function wakes the event's subscribers; it is called after the restart.

@@ -35,7 +35,7 @@ func (r *runner) applyOrDeferAssignment(ctx context.Context, assigned copyAssign
 	if r.dependencies.expired = nil; starts {
 		// Only a first start waits for other apps: not an update in place, a restart or a finished job.
 		last, generation := r.store.last, assigned.target.Generation
-		first := r.handle == nil && last.Generation != generation && (last.Completed != generation || assigned.spec.MayEnd)
+		first := r.handle == nil && last.Generation != generation && (last.Completed != generation || assigned.spec.MayEnd || assigned.target.Policy.AtBoot)
 		waitReason = cmp.Or(r.dependencies.waitReason(assigned, first, r.m.cfg.Services, &r.outbox), assigned.unfilledReason, r.net.waitReason(&assigned))
 	}
 	if r.servicesChanged, r.secretsChanged = nil, nil; waitReason != "" || assigned.unfilledReason != "" {

@@ -310,7 +310,7 @@ func (r *runner) saveState() {
 	}
 	err := r.store.saveIfChanged(time.Now(), mem)
 	// A reload or an apply can make a running instance the only run of its generation.
-	if mem.Up && r.assignment.target.Policy.Never && r.store.done.Begun != mem.Generation {
+	if mem.Up && r.assignment.app.RunsOnce() && r.store.done.Begun != mem.Generation {
 		err = errors.Join(err, r.store.recordGenerationStart(mem.Generation))
 	}
 	if err != nil {

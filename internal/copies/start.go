@@ -10,6 +10,13 @@ import (
 
 // start starts the copy through the driver. A fast restart (a.Fast) skips the preparation that is known to be done.
 func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
+	// This check comes first, because any access to a dead file server may block.
+	if entries := r.assignment.app.WaitFor; len(entries) > 0 && r.m.cfg.DescribeHostWait != nil {
+		if why := r.m.cfg.DescribeHostWait(ctx, entries); why != "" {
+			return workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
+		}
+	}
+
 	checksAll := !a.Fast || !r.prepared
 	if checksAll {
 		r.outbox.flush()

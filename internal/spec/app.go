@@ -9,7 +9,9 @@ import (
 )
 
 // MayEnd reports whether the app is no job, but a copy that exits with 0 is done.
-func MayEnd(a intent.App) bool { return a.Restart.On == intent.RestartOnFailure || a.RunsOnce() }
+func MayEnd(a intent.App) bool {
+	return a.Restart.On == intent.RestartOnFailure || a.Restart.OnlyAtBoot() || a.RunsOnce()
+}
 
 // Quorum returns how many ready copies a clustered app (one with Port.Peers) needs in order to work, which is
 // update.min_ready. It returns 0 for any other app.

@@ -27,7 +27,8 @@ const (
 type Policy struct {
 	Once    bool          // the app is a job: it is not restarted after exit code 0, or after Limit retries
 	MayEnd  bool          // the app is a service that, after exit code 0, is not restarted until the next boot
-	Never   bool          // the app is a service that is not restarted after any exit, or after a boot
+	Never   bool          // the app is a service that is not restarted after any exit, nor after a boot unless AtBoot is set
+	AtBoot  bool          // with Never: the copy starts again after a boot
 	Timeout time.Duration // for a job: the longest run time of one instance; 0: no limit
 	// Limit is how often a service may restart within Window before an operator is alerted. For a job it is the total number
 	// of retries, and 0 allows none.
@@ -43,6 +44,9 @@ type Policy struct {
 	Data       bool          // the app declares data that its copies write
 	Deadline   time.Duration // how long a start may make no progress before the checks apply to it
 }
+
+// outlastsBoots reports whether the end of the copy's run still counts after a boot.
+func (p Policy) outlastsBoots() bool { return p.Once || p.Never && !p.AtBoot }
 
 // StopRule says how a copy is stopped: it gets Signal, and after Grace all its processes are killed.
 type StopRule struct {
@@ -73,7 +77,8 @@ func PolicyOf(app intent.App) (Policy, error) {
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
 		MayEnd:     spec.MayEnd(app),
-		Never:      app.RunsOnce(),
+		Never:      app.RunsOnce() || app.Restart.OnlyAtBoot(),
+		AtBoot:     app.Restart.OnlyAtBoot(),
 		Timeout:    app.Run.Timeout.Std(),
 		Limit:      cmp.Or(max(app.Restart.Limit, 0), 5),
 		Window:     cmp.Or(app.Restart.Window.Std(), 10*time.Minute),

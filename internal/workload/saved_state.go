@@ -77,7 +77,7 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	s.savedState = SavedState{}
 
 	// A copy that may start only once, and whose run was interrupted, has failed for good.
-	startsOnce := s.desired.Policy.Once || s.desired.Policy.Never
+	startsOnce := s.desired.Policy.outlastsBoots()
 	if startsOnce && saved.Begun == s.generation && saved.Begun != 0 && s.inst == nil && !s.hasCompleted() && (saved.Generation != s.generation || !saved.GaveUp && !saved.Up) {
 		s.gaveUp, s.failure = true, failureState{state: StateFailed, generationFailed: true}
 		s.why = reason{text: "its host or agent went down during the run"}
@@ -89,7 +89,7 @@ func (s *Supervisor) restoreSavedState(now time.Time, out *Output) {
 	}
 
 	if saved.Generation != s.generation {
-		if s.desired.Policy.MayEnd && !s.desired.Policy.Never { // a service that has exited with 0 runs again after a reboot, unlike a job
+		if s.desired.Policy.MayEnd && !startsOnce { // a service that has exited with 0 runs again after a reboot, unlike a job
 			s.completed = 0
 		}
 		return

@@ -10,6 +10,9 @@ type Settings struct {
 	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below 1024
 	NoCore        bool   `json:"no_core,omitempty"`        // the copy has secrets, and leaves no core dump
 	WritableFiles string `json:"writable_files,omitempty"` // an extra directory that a copy without an image may write to
+
+	WaitFor WaitFor      `json:"wait_for,omitempty"`
+	Stop    StopSettings `json:"stop,omitzero"`
 }
 
 // NoCoreLimit is the RLIMIT_CORE for Settings.NoCore. It is too small for a core file. Unlike 0, it also prevents a

@@ -35,7 +35,7 @@ var refusedFields = map[string]any{
 
 // allowedFields holds the other fields, by what encloses them. None of them reaches beyond the app.
 var allowedFields = map[string]string{
-	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout NoBackup",
+	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout WaitFor MaxDelay NoBackup",
 	"Apps.Run": "Command Before Artifact Digest Env Dir Timeout Umask OpenFiles Args NoExpose Hostname Init ShmSize Sysctls ReadOnly " +
 		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers Pull",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",
@@ -49,7 +49,7 @@ var allowedFields = map[string]string{
 	"Apps.Restart":        "Limit Window BackoffMax Never On",
 	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate Order MinReady",
 	"Apps.Disconnect":     "Policy Grace",
-	"Apps.Stop":           "Signal Grace Delay",
+	"Apps.Stop":           "Signal Grace Delay FirstSignal MainOnly",
 	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output ForChecks Every Once Tries",
 	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedTokenPermissions
 	"Apps.Sandbox": "ProtectSystem ProtectHome ProtectProc ProcSubset ProtectClock ProtectControlGroups ProtectHostname ProtectKernelLogs " +

@@ -133,7 +133,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.runSteps(declareServiceNetworks, readRoutes, readSecretBlocks)
 	p.readProjectExtension()
 	p.declareMirrorsAndBackups()
-	p.runSteps(readUpdate, readUpdateOrder, readPlacementExtension, readReflexes)
+	p.runSteps(readLifeExtension, readUpdate, readUpdateOrder, readPlacementExtension, readReflexes)
 	p.groupHostNetworkServices()
 
 	if p.searchedBytes > intent.MaxSpec {

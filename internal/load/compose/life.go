@@ -105,3 +105,24 @@ func readRestart(s *service) {
 		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.Limit = limit })
 	}
 }
+
+// readLifeExtension applies the keys of a service's x-ganglion that say when its copies start and how they stop.
+func readLifeExtension(s *service) {
+	extension := s.source.Get(model.Extension)
+	if n, restart := extension.Get("restart"), s.app.Restart; n != nil && decodeBlock(s.project, n, &restart) {
+		s.updateAppOrRecordError(n, func(a *intent.App) { a.Restart = restart })
+	}
+	if n, stop := extension.Get("stop"), s.app.Stop; n != nil && decodeBlock(s.project, n, &stop) {
+		s.updateAppOrRecordError(n, func(a *intent.App) { a.Stop = stop })
+	}
+
+	var waits struct {
+		WaitFor  []string        `json:"wait_for"`
+		MaxDelay intent.Duration `json:"max_delay" hcl:",nonzero"`
+	}
+	for _, n := range []*model.Node{extension.Get("wait_for"), extension.Get("max_delay")} {
+		if n != nil && decodeBlock(s.project, &model.Node{Pos: n.Pos, Key: n.Key, Entries: []*model.Node{n}}, &waits) {
+			s.updateAppOrRecordError(n, func(a *intent.App) { a.WaitFor, a.MaxDelay = waits.WaitFor, waits.MaxDelay })
+		}
+	}
+}

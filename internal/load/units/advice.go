@@ -15,7 +15,8 @@ func setOf(keys string) map[string]bool {
 
 var (
 	// convertedKeys are those that the steps of service.convert read.
-	convertedKeys = setOf(`User DynamicUser Restart ExecStart ExecStartPre PermissionsStartOnly Environment EnvironmentFile UnsetEnvironment
+	convertedKeys = setOf(`User DynamicUser Restart ExecCondition ExecStart ExecStartPre ExecStartPost PermissionsStartOnly
+		Environment EnvironmentFile UnsetEnvironment
 		StateDirectory RuntimeDirectory CacheDirectory LogsDirectory ConfigurationDirectory`)
 
 	// needlessKeys change nothing that the program or its users see.
@@ -30,24 +31,22 @@ func hasAnyPrefix(s string, prefixes ...string) bool {
 const (
 	restartAdvice = "a host restarts a copy at once, then with growing waits, and never gives up; see the block restart"
 	secretAdvice  = "declare a secret; the copy finds its file in CREDENTIALS_DIRECTORY"
-	killAdvice    = "all processes of the copy get stop.signal, and are killed after stop.grace"
+	killAdvice    = "a stop sends stop.signal, and kills all processes of the copy after stop.grace"
 	mountAdvice   = "declare mount \"/PATH\" { host = \"/PATH\" }"
 	exitAdvice    = "only the exit code 0 is a success; start the program by a script that maps the others"
 )
 
 // advice says, by key, how to do here what a setting does.
 var advice = map[string]string{
-	"ExecReload":    "there is no reload; run ganglion restart, or let a reflex send a signal",
-	"ExecStopPost":  "nothing runs after a stop; run it in run.before, or by a reflex on the exit",
-	"ExecStartPost": "nothing runs after a start; declare a job that names this app in after",
-	"ExecCondition": "a start is not skipped; choose the hosts with place",
+	"ExecStopPost": "nothing runs after a stop or an exit; to clean up before the next start, write it as ExecStartPre=, and convert again",
+	"ReloadSignal": "there is no reload; send this signal by kill, to the pid that ganglion status shows for the copy",
 
 	"RestartSec": restartAdvice, "StartLimitBurst": restartAdvice, "StartLimitInterval": restartAdvice, "StartLimitIntervalSec": restartAdvice,
 	"RestartPreventExitStatus": restartAdvice, "RestartForceExitStatus": restartAdvice,
 	"SuccessExitStatus": exitAdvice,
 	"RemainAfterExit":   "a job does not run again at a boot; keep what prepares a host as a unit",
 	"WatchdogSec":       "the program cannot report that it is alive; declare a check",
-	"KillMode":          killAdvice, "SendSIGKILL": killAdvice, "SendSIGHUP": killAdvice, "FinalKillSignal": killAdvice,
+	"SendSIGKILL":       killAdvice, "SendSIGHUP": killAdvice, "FinalKillSignal": killAdvice,
 
 	"PassEnvironment": "a copy inherits no variables; write them into run.env",
 	"Sockets":         "nothing passes a socket to the program; let it listen by itself, and declare a port",
@@ -56,7 +55,6 @@ var advice = map[string]string{
 
 	"RuntimeDirectoryMode":     "the directory has mode 0755; limit its sockets with run.umask",
 	"RuntimeDirectoryPreserve": "the directory is removed at each stop; keep what must last in a volume",
-	"RequiresMountsFor":        "a copy waits for no file system; declare a mount of a path that exists only while it is mounted",
 
 	"Before":    "name this app in after of the other app",
 	"Conflicts": "to keep two apps off one host, write place { avoid = [\"APP\"] }",
@@ -69,7 +67,7 @@ func (s *service) adviceFor(key string) string {
 	case advice[key] != "":
 		return advice[key]
 	case hasAnyPrefix(key, "Condition", "Assert"):
-		return advice["ExecCondition"]
+		return adviceForCondition(key)
 	}
 	return "an app has no such field; put the line into " + s.dropIn() + " on each host"
 }

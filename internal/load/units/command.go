@@ -7,78 +7,14 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/shellquote"
-	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
-// command is one command of ExecStart= or ExecStartPre=.
+// command is one command of a key such as ExecStart=.
 type command struct {
 	setting
 	words    []string // as in an app: with placeholders, and literal text escaped
 	mayFail  bool
 	isRootly bool // it ignores User=
-}
-
-// convertCommands fills in run.command and run.before. All commands but the last run before it.
-func (s *service) convertCommands(settings []setting) error {
-	before, err := s.commandsOf(settings, "ExecStartPre")
-	if err != nil {
-		return err
-	}
-	starts, err := s.commandsOf(settings, "ExecStart")
-	switch {
-	case err != nil:
-		return err
-	case len(starts) == 0:
-		return errors.New("it has no ExecStart=, so there is no program to run")
-	case len(starts) > 1 && s.last("Service", "Type") != "oneshot":
-		return errors.New("it has several ExecStart=, which systemd refuses too; put an empty ExecStart= before the one that counts")
-	}
-
-	main := starts[len(starts)-1]
-	before = slices.Concat(before, starts[:len(starts)-1])
-	if s.app.Run.Command = main.words; main.isRootly && !s.isRoot() {
-		if slices.ContainsFunc(before, func(c command) bool { return !c.isRootly }) {
-			return errors.New("its last command runs as root, and an earlier one does not; an app has one user, so make two units of it")
-		}
-		s.app.Run.User = "root"
-		s.note(main.setting, "the program starts as root, as the prefix asks")
-	}
-	if main.mayFail {
-		s.note(main.setting, exitAdvice)
-	}
-
-	onlyStartIsLimited := isTrue(s.last("Service", "PermissionsStartOnly"))
-	before = slices.DeleteFunc(before, func(c command) bool {
-		needsRoot := (c.isRootly || onlyStartIsLimited && c.key == "ExecStartPre") && !s.isRoot()
-		if needsRoot {
-			s.note(c.setting, "left out, because run.before cannot run as root; run it when you prepare a host, or by a reflex")
-		}
-		return needsRoot
-	})
-	s.app.Run.Before, err = joinCommands(before)
-	return err
-}
-
-// joinCommands returns one command that runs the given ones in turn.
-func joinCommands(list []command) ([]string, error) {
-	switch {
-	case len(list) == 0:
-		return nil, nil
-	case len(list) == 1 && !list[0].mayFail:
-		return list[0].words, nil
-	}
-
-	lines := make([]string, len(list))
-	for i, c := range list {
-		if slices.ContainsFunc(c.words, func(w string) bool { return strings.Contains(w, "${"+syntax.SecretPlaceholder) }) {
-			return nil, fmt.Errorf("%s=: one of several commands has a password; put the commands into a script that reads its variable", c.key)
-		}
-		if lines[i] = shellquote.Join(c.words...); c.mayFail {
-			lines[i] += " || true"
-		}
-	}
-	return []string{"/bin/sh", "-ec", strings.Join(lines, "; ")}, nil
 }
 
 // commandsOf returns the commands of a key. A word that is only a semicolon separates two.

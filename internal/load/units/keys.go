@@ -68,6 +68,8 @@ func (u *unitFile) addSetting(st setting) {
 	}
 
 	switch kind := kindOfKey(st.section, st.key); {
+	case st.section == "Install" && strings.HasSuffix(st.key, "By"): // WantedBy=, RequiredBy= or UpheldBy=
+		u.canBeEnabled = u.canBeEnabled || st.value != ""
 	case st.section == "Install", strings.HasPrefix(st.section, "X-"), strings.HasPrefix(st.key, "X-"):
 	case st.section != "Unit" && st.section != own:
 		u.ignore(st, "systemd ignores the section ["+st.section+"] too")

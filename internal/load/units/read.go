@@ -29,6 +29,8 @@ type unitFile struct {
 	settings []setting  // in the order in which systemd reads them
 	remarks  []Note     // what the user must know about how it was read
 	starts   string     // the unit that a timer starts
+
+	canBeEnabled bool // [Install] names a unit that starts it
 }
 
 type setting struct{ section, key, value string }

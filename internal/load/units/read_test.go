@@ -15,7 +15,7 @@ const (
 	etc = "/etc/systemd/system/"
 	lib = "/lib/systemd/system/"
 
-	plainService = "[Service]\nExecStart=/bin/x %n\n"
+	plainService = "[Service]\nRestart=always\nExecStart=/bin/x %n\n"
 	dailyTimer   = "[Timer]\nOnCalendar=daily\n"
 )
 
@@ -151,7 +151,7 @@ var listings = map[string]string{
 	"# /a.service\n" + plainService + "\n# /b.socket.d/b.conf\n[Unit]":       "a drop-in without its unit",
 	"# /a@.service\n" + plainService + "\n# /a@.service\n" + plainService:    "it is a template",
 	"# /a.service\n.include /lib/a.service\n" + plainService:                 "read .include",
-	"# /a.service\n" + plainService + "[Service] User=b":                     "line 3 is no header",
+	"# /a.service\n" + plainService + "[Service] User=b":                     "line 4 is no header",
 	"# /a.service\n" + plainService + "User=b\x00c":                          "a zero byte",
 	"# /a.service\n" + plainService + "Type=Forking":                         "Type=Forking: systemd has no such value",
 	"# /a.service\n" + plainService + "DynamicUser=yes # private":            "write one of: yes, no",

@@ -12,7 +12,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
-	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -91,30 +90,6 @@ func (s *service) isRoot() bool { return s.app.Run.User == "root" || s.app.Run.U
 
 func (s *service) isJob() bool { return s.app.Once || s.app.Schedule != "" }
 
-// convertKind decides whether the service becomes a job, and when it is started again.
-func (s *service) convertKind([]setting) (err error) {
-	restart := s.last("Service", "Restart")
-	if s.timer != nil {
-		if s.app.Schedule, err = s.convertTimer(); err != nil {
-			return err
-		}
-	} else if s.app.Once = s.last("Service", "Type") == "oneshot"; s.app.Once {
-		s.noteUnit("it becomes a job that runs once, at apply; if a timer starts it, convert them together")
-	}
-
-	switch {
-	case s.isJob():
-		s.app.Restart.Never = restart == "" || restart == "no"
-		return nil
-	case restart == "on-failure", restart == "on-abnormal", restart == "on-abort":
-		s.app.Restart.On = intent.RestartOnFailure
-	case restart != "" && restart != "always":
-		s.note(setting{key: "Restart", value: restart}, "a copy is restarted after each exit; restart { on = \"failure\" } lets it end with 0")
-	}
-	s.app.Update.Order = intent.OrderStopFirst // the program may listen on a fixed port
-	return nil
-}
-
 // convertSetting converts a setting that the steps of convert have left, or says why it is left out.
 func (s *service) convertSetting(st setting) error {
 	switch {
@@ -148,7 +123,11 @@ var converters = map[string]func(*service, setting){
 	"MemoryMax":        (*service).convertMemory, "MemoryLimit": (*service).convertMemory,
 	"CPUQuota": (*service).convertCPU,
 
+	"RequiresMountsFor": (*service).convertMountsFor, "WantsMountsFor": (*service).convertMountsFor,
+
 	"KillSignal":     (*service).convertKillSignal,
+	"KillMode":       (*service).convertKillMode,
+	"ExecReload":     (*service).adviseOnReload,
 	"ExecStop":       (*service).convertStopCommand,
 	"TimeoutStopSec": (*service).convertStopTimeout,
 	"TimeoutSec": func(s *service, st setting) {
@@ -188,15 +167,6 @@ func firstProblem(err error) string {
 	return line
 }
 
-// addDependencies keeps the units that a setting names. Targets are reached before the agent starts.
-func (s *service) addDependencies(st setting) {
-	for name := range strings.FieldsSeq(st.value) {
-		if path.Ext(name) != ".target" && !slices.ContainsFunc(s.dependencies, func(d setting) bool { return d.key == st.key && d.value == name }) {
-			s.dependencies = append(s.dependencies, setting{st.section, st.key, name})
-		}
-	}
-}
-
 func (s *service) convertType(st setting) {
 	if !slices.Contains([]string{"simple", "exec", "idle", "oneshot"}, st.value) {
 		s.note(st, "the program cannot say that it is ready; declare a check")
@@ -213,6 +183,9 @@ func (s *service) convertWorkingDirectory(st setting) {
 	}
 	s.dataPaths = append(s.dataPaths, dir)
 	s.try(st, func(a *intent.App) { a.Run.Dir = dir })
+	if path.IsAbs(dir) {
+		s.waitForMounts(st, dir, !strings.HasPrefix(st.value, "-"))
+	}
 }
 
 func padUmask(value string) string { return strings.Repeat("0", max(0, 4-len(value))) + value }
@@ -249,29 +222,6 @@ func (s *service) convertCPU(st setting) {
 		return
 	}
 	s.try(st, func(a *intent.App) { a.Resources.CPULimit = float64(percent) / 100 })
-}
-
-func (s *service) convertKillSignal(st setting) {
-	if !killCommand().MatchString(s.last("Service", "ExecStop")) { // its signal comes first
-		s.setStopSignal(st, st.value)
-	}
-}
-
-// killCommand matches a command that only sends a signal to the program.
-var killCommand = lazyregexp.New(`^-?(?:/usr)?(?:/bin/)?kill\s+(?:-s\s+|-)(\w+)\s+\$\{?MAINPID\}?$`)
-
-func (s *service) convertStopCommand(st setting) {
-	if m := killCommand().FindStringSubmatch(st.value); m != nil {
-		s.setStopSignal(st, m[1])
-	} else {
-		s.note(st, "a stop is a signal; set stop.signal to the one that ends the program cleanly")
-	}
-}
-
-func (s *service) setStopSignal(st setting, signal string) {
-	if name, _ := syntax.StopSignal(signal); name != "SIGTERM" {
-		s.try(st, func(a *intent.App) { a.Stop.Signal = cmp.Or(name, signal) })
-	}
 }
 
 func (s *service) convertStopTimeout(st setting) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
@@ -24,9 +25,7 @@ func (s *service) convertTimer() (schedule string, _ error) {
 
 	for i, st := range settings {
 		switch {
-		case i == chosen, st.key == "Unit", st.key == "AccuracySec", st.key == "Persistent" && isFalse(st.value):
-		case st.key == "Persistent":
-			s.note(st, "a missed run is made up only within 24 hours")
+		case i == chosen, st.key == "Unit", st.key == "AccuracySec", st.key == "Persistent":
 		case strings.HasPrefix(st.key, "On"):
 			s.note(st, "a job has one schedule; declare a job for each")
 		default:
@@ -36,6 +35,7 @@ func (s *service) convertTimer() (schedule string, _ error) {
 
 	st := settings[chosen]
 	if st.key == "OnCalendar" {
+		s.convertPersistence(st)
 		return s.convertCalendar(st)
 	}
 	span, ok := parseSpan(st.value)
@@ -44,6 +44,22 @@ func (s *service) convertTimer() (schedule string, _ error) {
 	}
 	s.note(st, "the interval counts from fixed times, and not from the last run")
 	return "@every " + span.Std().String(), nil
+}
+
+// timerAccuracy is the default of AccuracySec=: how late systemd may start a run. It outlasts the election of a leader.
+const timerAccuracy = intent.Minute
+
+// convertPersistence decides whether a missed run is made up. Persistent= applies only to a calendar.
+func (s *service) convertPersistence(calendar setting) {
+	persistent := s.timer.last("Timer", "Persistent")
+	if !isTrue(persistent) {
+		s.app.MaxDelay = timerAccuracy
+		return
+	}
+	s.app.MaxDelay = intent.MaxSpan
+	if cron, _, err := calendarToCron(calendar.value); err == nil && !slices.Equal(strings.Fields(cron)[2:4], []string{"*", "*"}) {
+		s.note(setting{"Timer", "Persistent", persistent}, "a missed run is made up only within 30 days")
+	}
 }
 
 func (s *service) convertCalendar(st setting) (string, error) {

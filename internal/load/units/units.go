@@ -129,8 +129,10 @@ func (c *converter) orderStarts() {
 			switch other := c.serviceOfApp(AppName(dep.value)); {
 			case path.Ext(dep.value) == ".socket":
 				s.note(dep, "nothing passes a socket to the program; let it listen by itself, and declare a port")
-			case other == nil || other == s || other.name != dep.value || other.app.Schedule != "":
-				s.note(dep, "an app waits for no unit; it is restarted until it works, and a reflex can restart the unit")
+			case other == nil || other.name != dep.value:
+				s.dependOnHostUnit(dep)
+			case other == s || other.app.Schedule != "":
+				s.note(dep, "an app waits neither for itself nor for a job with a schedule")
 			case dep.key != "After":
 				s.note(dep, "apps start and stop by themselves; only after orders their starts")
 			case !slices.Contains(s.app.After, other.app.Name):

@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-// box returns a host with some files, each given as a path and a text. It has the unit web.service and the user shop.
+// box returns a host with some files, each given as a path and a text. It has the enabled unit web.service and the user shop.
 func box(files ...string) Machine {
-	root := fstest.MapFS{"etc/systemd/system/web.service": {}}
+	root := fstest.MapFS{"etc/systemd/system/web.service": {}, "etc/systemd/system/multi-user.target.wants/web.service": {}}
 	for pair := range slices.Chunk(files, 2) {
 		root[pair[0][1:]] = &fstest.MapFile{Data: []byte(pair[1])}
 	}
@@ -68,7 +68,6 @@ func TestExecStartPreIsConverted(t *testing.T) {
 		"ExecStartPre=/bin/a 'b c'":                          {"/bin/a", "b c"},
 		"ExecStartPre=-/bin/a \"it's\"\nExecStartPre=/bin/b": {"/bin/sh", "-ec", `/bin/a 'it'\''s' || true; /bin/b`},
 		"ExecStartPre=/bin/a\nExecStartPre=":                 nil,
-		"ExecStartPre=+/bin/a\nUser=shop":                    nil,
 		"ExecStartPre=+/bin/a":                               {"/bin/a"},
 		"Type=oneshot\nExecStart=/bin/a ; /bin/b":            {"/bin/sh", "-ec", "/bin/a; /bin/b"},
 	} {
@@ -141,6 +140,7 @@ func TestOutputOfSystemctlCatIsConverted(t *testing.T) {
 		"command":  {web.Run.Command, []string{"/opt/web", "--token=${secret.shop-api-token.value}"}},
 		"umask":    {web.Run.Umask, "0027"},
 		"after":    {web.After, []string{"shop-worker"}},
+		"wait_for": {web.WaitFor, []string{"redis.service"}},
 		"secrets":  {[]any{web.Secrets, worker.Secrets}, []any{secret, secret}},
 		"users":    {[]string{web.Run.User, report.Run.User, worker.Run.User}, []string{"", "shop", "shop"}},
 		"job":      {[]any{report.Schedule, report.Run.Timeout, report.Restart.Never}, []any{"30 3 * * MON-FRI", 90 * intent.Minute, true}},
@@ -156,7 +156,7 @@ func TestOutputOfSystemctlCatIsConverted(t *testing.T) {
 
 	notes := fmt.Sprint(r.Notes)
 	if strings.Contains(string(r.HCL)+notes, "hunter2") || strings.Count(notes, "ganglion secret set shop-api-token") != 1 ||
-		!strings.Contains(notes, "After=redis.service") || !strings.Contains(notes, "/srv/reports stay on their host") {
+		!strings.Contains(notes, "/srv/reports stay on their host") {
 		t.Errorf("%s\n%s", notes, r.HCL)
 	}
 	if saved := convert(t, "", "\ufeff"+strings.ReplaceAll(shop, "\n", "\r\n"), m); !reflect.DeepEqual(saved, r) {

@@ -148,7 +148,7 @@ const (
 		Sense.Match Sense.Unit BackupTarget.Name BackupTarget.Repository BackupTarget.Env BackupTarget.KnownHosts BackupTarget.Check
 		MeshBackup.Schedule Ingress.Address Ingress.Hosts Ingress.TrustedProxies Ingress.Zones Ingress.Email Ingress.Authority
 		Ingress.AuthorityRoot DNSHook.Command Ingress.HealthPath Ingress.DefaultCertificate Notify.URL Notify.Format Notify.Level Notify.Body
-		Host.Name Host.Labels Host.ReflexAddresses Host.ReflexUnits Host.HostPaths Host.HTTP Host.LocalRepairs
+		Host.Name Host.Labels Host.ReflexAddresses Host.ReflexUnits Host.HostPaths Host.HTTP Host.LocalRepairs App.WaitFor Stop.FirstSignal
 		Sandbox.ProtectSystem Sandbox.ProtectHome Sandbox.ProtectProc Sandbox.ProcSubset Sandbox.ReadOnlyPaths Sandbox.ReadWritePaths
 		Sandbox.InaccessiblePaths Sandbox.NoExecPaths Sandbox.ExecPaths Sandbox.CapabilityBoundingSet Sandbox.RestrictNamespaces
 		Sandbox.RestrictAddressFamilies Sandbox.SystemCallFilter Sandbox.SystemCallErrorNumber Sandbox.SystemCallArchitectures

@@ -27,7 +27,7 @@ var allowedFields = map[string]string{
 	"intent.Run":          "Digest User Umask Capabilities DropCapabilities PID Network Seccomp Pull",
 	"intent.Secret":       "Env OnChange",
 	"intent.Sense":        "Name User",
-	"intent.Stop":         "Signal",
+	"intent.Stop":         "Signal FirstSignal",
 	"intent.Tmpfs":        "Mode",
 	"intent.Update":       "Strategy OnFailure Order",
 	"intent.Volume":       "OnLoss",

@@ -258,7 +258,7 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	h.mu.Unlock()
 
 	if grace > 0 && sig > 0 && !h.hasEnded() {
-		h.signalAll(sig)
+		h.sendStopSignals(sig)
 		if err := h.awaitGracefulExit(ctx, sig, grace); err != nil {
 			return h.stopError(err)
 		}
@@ -283,6 +283,19 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	return nil
 }
 
+// sendStopSignals sends the signals that begin a stop. An error means that the main process has ended.
+func (h *handle) sendStopSignals(sig syscall.Signal) {
+	stop := h.inst.Spec.Settings.Stop
+	if stop.FirstSignal != 0 {
+		_ = h.Signal(stop.FirstSignal)
+	}
+	if stop.MainOnly {
+		_, _ = h.Signal(sig), h.Signal(syscall.SIGCONT)
+	} else {
+		h.signalAll(sig)
+	}
+}
+
 // signalAll signals the process group, and wakes it if it is suspended, so that it
 // can handle the signal.
 func (h *handle) signalAll(sig syscall.Signal) {
@@ -305,6 +318,9 @@ func (h *handle) awaitGracefulExit(ctx context.Context, sig syscall.Signal, grac
 	case <-h.ended: // the usual case needs no polling
 	case <-inTime.Done():
 		return ctx.Err()
+	}
+	if h.inst.Spec.Settings.Stop.MainOnly {
+		return nil
 	}
 
 	h.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -115,6 +116,25 @@ func TestChildInItsOwnSessionGetsTheStopSignal(t *testing.T) {
 			stop(t, h, patience)
 			if out := printed(t, d, id); out != "up\nclean" {
 				t.Errorf("%s printed %q", id, out)
+			}
+		}
+	})
+}
+
+func TestFirstSignalAndMainOnlyDecideWhoGetsWhichSignal(t *testing.T) {
+	const script = `trap "echo QUIT" QUIT; trap "echo TERM; exit" TERM
+		sh -c 'trap "echo child; exit" TERM; echo up; while :; do sleep 1000 & wait; done' &
+		while :; do wait; done`
+	modes(t, func(t *testing.T, cfg Config) {
+		d := fresh(t, cfg)
+		for n, want := range [][]string{{"QUIT", "TERM", "child", "up"}, {"QUIT", "TERM", "up"}} {
+			spec := shell(n, script)
+			spec.Settings.Stop = workload.StopSettings{FirstSignal: syscall.SIGQUIT, MainOnly: n == 1}
+			h := start(t, d, spec, 1)
+			printed(t, d, spec.ID)
+			stop(t, h, patience)
+			if got := slices.Sorted(strings.FieldsSeq(printed(t, d, spec.ID))); !slices.Equal(got, want) {
+				t.Errorf("%+v: it printed %q, want %q", spec.Settings.Stop, got, want)
 			}
 		}
 	})

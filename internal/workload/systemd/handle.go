@@ -3,6 +3,7 @@
 package systemd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -298,7 +299,7 @@ func (h *handle) stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	}
 
 	gentle := grace > 0 && sig > 0
-	if gentle && (sig != unitStopSignal || grace >= unitStopTime) {
+	if gentle && (sig != cmp.Or(h.spec.Settings.Stop.Signal, unitStopSignal) || grace >= unitStopTime) {
 		restore, err := h.d.bus.overrideStopSignalAndTimeout(ctx, h.unit, sig, grace)
 		if err != nil {
 			return err

@@ -110,13 +110,7 @@ func (b *bus) endUnitIgnoringCancel(ctx context.Context, unit string) error {
 const endTimeout = 10 * time.Second
 
 // listedUnit is an entry of PID 1's list of units.
-type listedUnit struct {
-	Name, Description, Load, Active, Sub, Following string
-	Path                                            dbus.ObjectPath
-	JobID                                           uint32
-	JobType                                         string
-	JobPath                                         dbus.ObjectPath
-}
+type listedUnit pid1.ListedUnit
 
 func (l listedUnit) state() unitState { return unitState{active: l.Active, sub: l.Sub, changedUSec: 1} }
 

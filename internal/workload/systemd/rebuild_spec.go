@@ -34,7 +34,8 @@ func (d *Driver) readOrRebuildSpec(ctx context.Context, u listedUnit, id workloa
 		spec.Container, spec.SelfHeal = &workload.Container{}, stringProp(props, "Restart") == restartAlways
 		return spec, n
 	}
-	if stringProp(props, "KillMode") == singletonKillMode {
+	// A copy with stop.main_only has that KillMode= too, but its unit restarts or keeps its result.
+	if stringProp(props, "KillMode") == singletonKillMode && stringProp(props, "Restart") == restartNo && !serviceStateOf(props).remains {
 		spec.Lease = &workload.Lease{} // placeholder; the copy's supervising process will report the real lease
 		return spec, n
 	}

@@ -28,11 +28,11 @@ const (
 	restartInterval = 10 * time.Second
 )
 
-// The stop signal and stop timeout that every unit is created with. systemd uses them when the host shuts down. Stopping a
+// The stop signal and stop timeout of a unit whose app declares none. systemd uses them when the host shuts down. Stopping a
 // copy with a different signal or a longer grace period requires a drop-in and a daemon-reload.
 const (
 	unitStopSignal = syscall.SIGTERM
-	unitStopTime   = 30 * time.Second
+	unitStopTime   = workload.ShutdownGrace
 )
 
 // property is one property of a transient unit, in the form that D-Bus calls take.
@@ -104,7 +104,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 
-	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
+	p.props = append(p.props, stopProps(spec.Settings)...)
 	if !spec.Once { // not for a job, which must fail if the OOM killer takes any of its processes
 		p.props = append(p.props, prop("OOMPolicy", "continue"))
 	}

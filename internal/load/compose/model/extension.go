@@ -49,6 +49,8 @@ func newExtensionSchemas() extensionSchemas {
 		namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]()))
 
 	service["schedule"] = &valueSchema{}
+	service["max_delay"], service["wait_for"] = &valueSchema{}, listOf(&valueSchema{}).replacedOnMerge()
+	service["restart"], service["stop"] = schemaOfHCLBlock(reflect.TypeFor[intent.Restart]()), schemaOfHCLBlock(reflect.TypeFor[intent.Stop]())
 	service["route"] = &valueSchema{kind: anything}
 	service["secret"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Secret]()))
 	check := schemaOfHCLBlock(reflect.TypeFor[intent.Check]())
