@@ -56,7 +56,7 @@ func TestDebianUnitsConvert(t *testing.T) {
 		}
 		result, err := units.Convert([]units.File{{Path: strings.TrimPrefix(file, root), Text: text}}, machine, false)
 		if err != nil {
-			if !regexp.MustCompile(`^\S+: (Type=forking|it is a template|its only command is true)[^\n]*$`).MatchString(err.Error()) {
+			if !regexp.MustCompile(`^\S+: (Type=forking|it is a template|its only command is true|ExecStartPre=: a command runs as root)[^\n]*$`).MatchString(err.Error()) {
 				t.Error(err)
 			}
 			continue

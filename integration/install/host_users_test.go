@@ -20,7 +20,7 @@ while read -r key value; do case $key in CapEff:|CapAmb:) caps="$caps $key$value
 echo "$(id) $HOME $USER $LOGNAME $PWD$caps" >"$1"
 exec sleep 86400
 END
-unit() { name=$1; shift; printf '%s\n' '[Service]' User=ann 'WorkingDirectory=~' "$@" >/etc/systemd/system/$name.service; }
+unit() { name=$1; shift; printf '%s\n' '[Service]' User=ann Restart=always 'WorkingDirectory=~' "$@" >/etc/systemd/system/$name.service; }
 unit plain Group=ann SupplementaryGroups=ops StateDirectory=plain Environment=API_TOKEN=abc 'ExecStart=/bin/sh /opt/report /srv/seen/plain'
 unit dynamic DynamicUser=yes WorkingDirectory=/ ReadWritePaths=/srv/seen 'ExecStart=/bin/sh /opt/report /srv/seen/dynamic'
 unit capable 'ExecStart=/opt/capable /opt/report /srv/seen/capable'

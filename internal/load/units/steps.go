@@ -44,6 +44,10 @@ func (s *service) convertCommands(settings []setting) error {
 		s.note(last.setting, exitAdvice)
 	}
 
+	if s.last("Service", "NoExecPaths") != "" && (steps[0].key == "ExecCondition" || last.mayFail && s.isOneshot()) {
+		s.note(steps[0].setting, "the steps need /bin/sh, /usr/bin/xargs and their libraries; add them to exec_paths of the sandbox")
+	}
+
 	switch {
 	case len(before) == 0:
 	case before[0].key == "ExecCondition": // run.before could not end a run with success

@@ -175,12 +175,15 @@ func keepNamespacesRestricted(unit string, spec workload.Spec) error {
 	return nil
 }
 
-// ownPrograms returns the programs that run in a unit before the app's own: the keeper, a shell, or env.
+// ownPrograms returns the programs that run in a unit besides the app's own: the keeper, a shell, or env.
 func (d *Driver) ownPrograms(p *preparedStart, path string, argv []string) (programs []string) {
 	if p.spec.Lease != nil && len(d.cfg.Keeper) > 0 {
 		programs = append(programs, d.cfg.Keeper[0])
 	} else if shell := execStartFor(path, argv, p.spec).Path; shell != path {
 		programs = append(programs, shell)
+	}
+	if p.spec.Settings.Stop.FirstSignal != 0 {
+		programs = append(programs, "/bin/sh")
 	}
 	if path != p.path {
 		programs = append(programs, path)
