@@ -166,6 +166,18 @@ func TestConnectionsSurviveARestartOfTheAgent(t *testing.T) {
 	})
 }
 
+func TestKernelWithoutTimeoutPoliciesHidesOneReset(t *testing.T) {
+	tiertest.Timed(t)
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	h.apply()
+	h.canRetry = false
+	service := h.service(1, slices.Repeat([]netip.AddrPort{netip.AddrPortFrom(h.self, refusingPort)}, 3)...)
+	h.apply(service)
+	if got := h.ownNode().connect(httpPortOf(&service)); got.answer != refused || got.syns != 2 {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestWaitingClientConnectsOnceTheCopyListens(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	db := netip.AddrPortFrom(h.self, 5432)
