@@ -11,7 +11,7 @@ import (
 // fillCluster gives Debian's cluster two databases with rows, two roles, a setting and a rule of its own.
 const fillCluster = `
 cd /etc/postgresql/17/main
-echo "work_mem = 7MB" >conf.d/own.conf
+echo "work_mem = 7MB" >>postgresql.conf
 sed -i '1i host crm ann 127.0.0.1/32 reject' pg_hba.conf
 systemctl restart postgresql@17-main
 runuser -u postgres -- psql -v ON_ERROR_STOP=1 <<'END'
@@ -66,8 +66,12 @@ func TestClusterOfDebiansPostgreSQLMovesInAndBack(t *testing.T) {
 		if line == "ganglion stop db" {
 			awaitSum("500500")
 			h.must("runuser", "-u", "postgres", "--", "psql", "shop", "-c", "INSERT INTO rows VALUES (7)")
-			h.must("sh", "-ec", "systemctl restart postgresql; ganglion restart db") // the first is what an upgrade of the package does
+			h.must("systemctl", "restart", "postgresql") // as an upgrade of the package does
+			h.must("sh", "-ec", "echo 'max_connections = 77' >/etc/postgresql/17/main/conf.d/own.conf; ganglion apply /root/db.hcl")
 			awaitSum("500507")
+			if got := h.command("exec", "db", "--", "psql", "-XAtc", "SHOW max_connections"); got != "77" {
+				t.Errorf("after a change of the configuration, max_connections is %s", got)
+			}
 		}
 		h.must("sh", "-ec", "cd /root; "+line)
 	}

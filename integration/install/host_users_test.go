@@ -22,11 +22,12 @@ exec sleep 86400
 END
 unit() { name=$1; shift; printf '%s\n' '[Service]' User=ann Restart=always 'WorkingDirectory=~' "$@" >/etc/systemd/system/$name.service; }
 unit plain Group=ann SupplementaryGroups=ops StateDirectory=plain Environment=API_TOKEN=abc 'ExecStart=/bin/sh /opt/report /srv/seen/plain'
-unit dynamic DynamicUser=yes WorkingDirectory=/ ReadWritePaths=/srv/seen 'ExecStart=/bin/sh /opt/report /srv/seen/dynamic'
+unit dynamic DynamicUser=yes Environment=HOME=/srv WorkingDirectory=/ ReadWritePaths=/srv/seen 'ExecStart=/bin/sh /opt/report /srv/seen/dynamic'
 unit capable 'ExecStart=/opt/capable /opt/report /srv/seen/capable'
 unit chained ExecStartPre=/usr/bin/id UMask=0027 LimitNOFILE=999 'ExecStart=/opt/capable /opt/report /srv/seen/chained'
+unit guarded NoNewPrivileges=yes 'ExecStart=/opt/capable /opt/report /srv/seen/guarded'
 unit single 'ExecStart=/opt/capable /opt/report /srv/seen/single'
-systemctl start plain dynamic capable chained single`
+systemctl start plain dynamic capable chained guarded single`
 
 // editConvertedApps makes one app a singleton, and gives another a check that restarts its copy at the first failure.
 const editConvertedApps = `sed -i -e '/^app "single"/a singleton = true' \
@@ -47,7 +48,7 @@ func TestUsersOfADirectoryAndFileCapabilitiesWorkAsUnderSystemd(t *testing.T) {
 			h.must("sh", "-ec", directoryHostSetup)
 			units := []string{"plain", "capable", "chained", "single"}
 			if driver == "systemd" { // the other driver enforces no sandbox
-				units = append(units, "dynamic")
+				units = append(units, "dynamic", "guarded")
 			}
 			want := h.takeReports(units)
 			if !strings.Contains(want["plain"], "5001(ops) /home/ann ann") || !strings.Contains(want["capable"], "CapEff:0000000000002000") {
@@ -57,20 +58,29 @@ func TestUsersOfADirectoryAndFileCapabilitiesWorkAsUnderSystemd(t *testing.T) {
 			h.installDeb(build(t, oldVersion, "deb"))
 			h.write(configFile, fmt.Sprintf("driver = %q\n", driver), 0o640)
 			h.must("sh", "-ec", `systemctl start ganglion; ganglion init; echo abc | ganglion secret set plain-api-token
-				systemctl cat $0 | ganglion convert - >/root/apps.hcl; systemctl stop plain dynamic capable chained single`, strings.Join(units, " "))
+				systemctl cat $0 | ganglion convert - >/root/apps.hcl; systemctl stop plain dynamic capable chained guarded single`, strings.Join(units, " "))
 			h.must("sh", "-c", editConvertedApps)
 			h.command("apply", "/root/apps.hcl")
-			for unit, got := range h.takeReports(units) {
-				if got != want[unit] {
-					t.Errorf("%s:\n  as an app: %s\nas a unit: %s", unit, got, want[unit])
+			h.must("sh", "-c", "ganglion show single | grep singleton")
+			for _, when := range []string{"at the start", "after a crash"} {
+				for unit, got := range h.takeReports(units) {
+					if got != want[unit] {
+						t.Errorf("%s %s:\nas an app: %s\nas a unit: %s", unit, when, got, want[unit])
+					}
+				}
+				if when == "at the start" {
+					h.awaitCopiesOfAnn(len(units))
+					h.must("pkill", "-KILL", "-u", "5000", "-x", "sleep")
 				}
 			}
+			h.command("apply", "/root/apps.hcl")
 			const owners = `echo $(id -G) $HOME $(stat -Lc %U /var/lib/plain "$CREDENTIALS_DIRECTORY"/*) $(grep NoNewPrivs /proc/self/status)`
 			if got := h.command("exec", "plain", "--", "sh", "-c", owners); got != "5000 5001 /home/ann ann ann NoNewPrivs: 1" {
 				t.Errorf("exec: %s", got)
 			}
 
 			h.checkPrivateUserGainsNoCapability()
+			h.awaitCopiesOfAnn(len(units) + 1)
 			h.checkCopySurvivesItsDirectory()
 		})
 	}
@@ -84,6 +94,10 @@ func (h *host) takeReports(units []string) map[string]string {
 		reports[unit] = h.must("sh", "-c", `cat "$0"; rm "$0"`, "/srv/seen/"+unit)
 	}
 	return reports
+}
+
+func (h *host) awaitCopiesOfAnn(n int) {
+	h.await(func() error { return runScript(h, fmt.Sprintf("test $(pgrep -c -u 5000 -x sleep) = %d", n)) })
 }
 
 func (h *host) checkPrivateUserGainsNoCapability() {

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/accounts"
+	"github.com/ganglion-mesh/ganglion/internal/workload"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
 // Node and others resolve localhost to ::1, and listen there alone.
@@ -33,6 +36,20 @@ func TestProbeTimeoutErrorNamesTheCheckTimeoutSetting(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	})
+}
+
+func TestCheckThatWaitsForAUserDirectoryIsSkipped(t *testing.T) {
+	waits := func(ctx context.Context, _ []string) ([]byte, error) {
+		<-ctx.Done()
+		return nil, &workload.StartError{Err: accounts.ErrNoAnswer}
+	}
+	run, err := senses.NewProbe(intent.Check{Type: intent.CheckExec, Command: []string{"true"}}, senses.Target{Exec: waits})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := new(healthChecker).probeOnce(t.Context(), probe{run: run, timeout: time.Millisecond}); got.Outcome != workload.Skipped {
+		t.Errorf("%+v", got)
+	}
 }
 
 func TestHealthCheckHeadersExpandPlaceholders(t *testing.T) {

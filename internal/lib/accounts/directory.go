@@ -23,7 +23,7 @@ func lookupInDirectory(ctx context.Context, name string) (User, error) {
 	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
 	defer cancel()
 
-	entry, err := ask(ctx, "getent", "passwd", "--", name)
+	entry, err := queryNSS(ctx, "getent", "passwd", "--", name)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == getentNotFound || errors.Is(err, exec.ErrNotFound) {
 		config, _ := os.ReadFile("/etc/nsswitch.conf") // without it, the host has only its files
 		if sources := directoriesIn(string(config)); len(sources) > 0 {
@@ -39,7 +39,7 @@ func lookupInDirectory(ctx context.Context, name string) (User, error) {
 		return User{}, err
 	}
 
-	groups, err := ask(ctx, "id", "-G", "--", u.Username)
+	groups, err := queryNSS(ctx, "id", "-G", "--", u.Username)
 	if err != nil {
 		return User{}, fmt.Errorf("%w: %w", ErrNoAnswer, err)
 	}
@@ -50,7 +50,7 @@ func lookupGroupInDirectory(ctx context.Context, name string) (gid uint32, ok bo
 	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
 	defer cancel()
 
-	entry, err := ask(ctx, "getent", "group", "--", name)
+	entry, err := queryNSS(ctx, "getent", "group", "--", name)
 	fields := strings.Split(entry, ":")
 	if err != nil || len(fields) < 3 {
 		return 0, false
@@ -59,8 +59,8 @@ func lookupGroupInDirectory(ctx context.Context, name string) (gid uint32, ok bo
 	return uint32(id), err == nil
 }
 
-// ask returns the output of a program that asks NSS.
-func ask(ctx context.Context, program string, args ...string) (string, error) {
+// queryNSS returns the output of a program that asks NSS.
+func queryNSS(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.WaitDelay = 100 * time.Millisecond // a child of a module may keep the output open
 	out, err := cmd.Output()

@@ -55,7 +55,7 @@ func (s *service) noteFileCapabilities(settings []setting) {
 			case run.User == "" && file.Required && file.Permitted != 0:
 				s.note(st, "the program "+file.DescribeRefusal())
 			case run.User != "" && file.Permitted != 0 && !slices.Contains(direct, name):
-				s.note(st, "the program has the file capability "+file.Permitted.String()+", which it cannot get from a shell; make it the only command of run.before")
+				s.note(st, "the program has the file capability "+file.Permitted.String()+", which it cannot get from a shell; make it the first word of run.command or run.before")
 			}
 		}
 	}
