@@ -5,6 +5,7 @@ package install
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -92,9 +93,28 @@ func TestConvertReadsWhatSystemdReads(t *testing.T) {
 		}
 	}
 
+	checkAdvisedDropInHolds(h)
+
 	h.must("systemctl", "stop", "ganglion")
 	if app := convert("ganglion convert shop-web@eu"); app.Place.Host != "renamed" || !strings.Contains(h.must("cat", "/root/notes"), "no agent") {
 		t.Errorf("without an agent, the app is on %q", app.Place.Host)
+	}
+}
+
+// checkAdvisedDropInHolds applies a unit with a line that no field stands for, and puts that line where convert advises.
+func checkAdvisedDropInHolds(h *host) {
+	h.write("/etc/systemd/system/calm.service", "[Service]\nExecStart=/bin/sleep 4321\nRestart=always\nNice=5\n", 0o644)
+	notes := h.must("sh", "-ec", "rm -r /etc/systemd/system*/service.d /run/systemd/system*/service.d /usr/lib/systemd/system/service.d "+
+		"/usr/local/lib/systemd/system/service.d; ganglion convert calm 2>&1 >/root/calm.hcl")
+	advice := regexp.MustCompile(`(Nice=5): .* below (\S+) into (\S+)`).FindStringSubmatch(notes)
+	if advice == nil {
+		h.t.Fatalf("the notes are %s", notes)
+	}
+
+	h.write(advice[3], advice[2]+"\n"+advice[1]+"\n", 0o644)
+	h.command("apply", "/root/calm.hcl")
+	if nice := h.must("sh", "-ec", `ps -o ni= -p "$(pgrep -fx '/bin/sleep 4321')"`); nice != "5" {
+		h.t.Errorf("the copy has the niceness %s", nice)
 	}
 }
 

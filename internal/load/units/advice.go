@@ -32,7 +32,8 @@ const (
 	restartAdvice = "a host restarts a copy at once, then with growing waits, and never gives up; see the block restart"
 	secretAdvice  = "declare a secret; the copy finds its file in CREDENTIALS_DIRECTORY"
 	killAdvice    = "a stop sends stop.signal, and kills all processes of the copy after stop.grace"
-	mountAdvice   = "declare mount \"/PATH\" { host = \"/PATH\" }"
+	mountAdvice   = "declare mount \"/PATH\" { host = \"/PATH\" }, and allow that path in host_paths of each host"
+	successAdvice = "nothing starts when the app has ended; let a reflex on exit.code == 0 run the command"
 	exitAdvice    = "only the exit code 0 is a success; start the program by a script that maps the others"
 )
 
@@ -51,7 +52,8 @@ var advice = map[string]string{
 	"PassEnvironment": "a copy inherits no variables; write them into run.env",
 	"Sockets":         "nothing passes a socket to the program; let it listen by itself, and declare a port",
 	"BindPaths":       mountAdvice, "BindReadOnlyPaths": mountAdvice,
-	"LoadCredential": secretAdvice, "LoadCredentialEncrypted": secretAdvice, "SetCredential": secretAdvice, "SetCredentialEncrypted": secretAdvice,
+	"ImportCredential": secretAdvice,
+	"LoadCredential":   secretAdvice, "LoadCredentialEncrypted": secretAdvice, "SetCredential": secretAdvice, "SetCredentialEncrypted": secretAdvice,
 
 	"RuntimeDirectoryMode":     "the directory has mode 0755; limit its sockets with run.umask",
 	"RuntimeDirectoryPreserve": "the directory is removed at each stop; keep what must last in a volume",
@@ -62,15 +64,32 @@ var advice = map[string]string{
 	"OnSuccess": "declare a job that names this one in after",
 }
 
-func (s *service) adviceFor(key string) string {
-	switch {
+// adviceForScheduled replaces the advice that needs the app in after, where no job with a schedule can be.
+var adviceForScheduled = map[string]string{
+	"Before":    "no app waits for a job with a schedule; give the other app a later schedule",
+	"OnSuccess": successAdvice,
+}
+
+func (s *service) adviceFor(st setting) string {
+	switch key := st.key; {
+	case s.app.Schedule != "" && adviceForScheduled[key] != "":
+		return adviceForScheduled[key]
+	case key == "OnSuccess" && !s.isJob(): // after would wait for its start, and not for its end
+		return successAdvice
 	case advice[key] != "":
 		return advice[key]
 	case hasAnyPrefix(key, "Condition", "Assert"):
 		return adviceForCondition(key)
+	case st.section == "Service" && hasAnyPrefix(key, tuningPrefixes...):
+		return "an app has no such field; put the line below [Service] into " + s.dropIn() + " on each host"
 	}
-	return "an app has no such field; put the line into " + s.dropIn() + " on each host"
+	return "an app has no such field, so the line is left out"
 }
+
+// tuningPrefixes begin the keys that only tune or limit processes. In a drop-in of a copy, another key could keep the agent from
+// starting or stopping it, or from reading its output.
+var tuningPrefixes = strings.Fields(`Allowed BlockIO CPU CoredumpFilter DefaultMemory IO IPAccounting Limit ManagedOOM Memory NUMA Nice OOMScoreAdjust
+	Personality Startup TasksAccounting TimerSlack`)
 
 // dropIn returns the path of a file whose settings systemd adds to the units of the app's copies.
 func (s *service) dropIn() string {

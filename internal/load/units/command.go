@@ -1,6 +1,7 @@
 package units
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -56,7 +57,7 @@ func splitCommands(value string) (lines []string) {
 func (s *service) parseCommand(st setting) (command, error) {
 	words, err := splitWords(st.value, true)
 	if err != nil || len(words) == 0 {
-		return command{}, errors.Join(err, errors.New("write the program and its arguments"))
+		return command{}, fmt.Errorf("%w; write the program and its arguments", cmp.Or(err, errors.New("the command is empty")))
 	}
 	program := strings.TrimLeft(words[0], "-@:+!|")
 	prefixes := words[0][:len(words[0])-len(program)]

@@ -107,10 +107,21 @@ func (c *converter) shareVolumes() {
 				s.borrow(owner, owner.volumeWith(p))
 			case s.volumeWith(p) == "" && !slices.Contains(outside, top):
 				outside = append(outside, top)
-				s.noteUnit("the files in %s stay on their host; to let data move with the app, declare volume \"data\" { path = \"%[1]s\" }", top)
+				s.noteDataOutsideVolumes(top)
 			}
 		}
 	}
+}
+
+// noteDataOutsideVolumes advises a volume for a directory. Its name must be free, and it cannot contain another volume.
+func (s *service) noteDataOutsideVolumes(dir string) {
+	for _, v := range s.app.Volumes { // order does not matter
+		if pathtree.Within(v.Path, dir) {
+			s.noteUnit("some files in %s stay on their host; to let them move with the app, set StateDirectory=%s, and convert again", dir, path.Base(dir))
+			return
+		}
+	}
+	s.noteUnit("the files in %s stay on their host; to let data move with the app, declare volume %q { path = %[1]q }", dir, toName(dir))
 }
 
 // ownerOf returns the service that keeps the volume with a path, or nil. It prefers the outermost volume, and then a service
@@ -129,11 +140,6 @@ func (c *converter) ownerOf(p string) (owner *service) {
 // borrow makes the service mount a volume of another, in place of one that it has at that path.
 func (s *service) borrow(owner *service, volume string) {
 	lent := owner.app.Volumes[volume]
-	name := s.volumeWith(lent.Path)
-	if name != "" && s.app.Volumes[name].Path != lent.Path {
-		s.noteUnit("%s has a volume of its own at %s, whose files this app does not see; give both one directory", owner.app.Name, lent.Path)
-		return
-	}
 	for other, inner := range s.app.Volumes { // order does not matter
 		if pathtree.Within(inner.Path, lent.Path) {
 			delete(s.app.Volumes, other)

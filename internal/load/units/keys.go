@@ -44,14 +44,6 @@ func cutConditionPrefix(key string) (prefix, name string) {
 	return "", ""
 }
 
-// isList reports whether all values of a repeated key count.
-func isList(key string) bool {
-	return slices.ContainsFunc([]string{"Unit", "Service", "Timer"}, func(section string) bool {
-		kind := kindOfKey(section, key)
-		return kind == resettableList || kind == growingList
-	})
-}
-
 // sharesList reports whether an empty value of one key resets the other.
 func sharesList(a, b string) bool {
 	prefixOfA, _ := cutConditionPrefix(a)
@@ -95,10 +87,10 @@ func (u *unitFile) ignore(st setting, reason string) {
 	u.remarks = append(u.remarks, Note{Unit: u.name, Line: line, Text: reason})
 }
 
-// effective returns the settings that count, in their order. Of most keys only the last value counts; isList names the others.
-func (u *unitFile) effective(isList func(key string) bool) (list []setting) {
+// effective returns the settings that count, in their order. Of a key that is no list, only the last value counts.
+func (u *unitFile) effective() (list []setting) {
 	for _, st := range u.settings {
-		if st.value == "" || !isList(st.key) {
+		if kind := kindOfKey(st.section, st.key); st.value == "" || kind != resettableList && kind != growingList {
 			list = slices.DeleteFunc(list, func(o setting) bool { return o.section == st.section && sharesList(st.key, o.key) })
 		}
 		if st.value != "" || st.key == "CapabilityBoundingSet" || st.key == "Delegate" { // their empty list is not the default
@@ -124,7 +116,7 @@ var timeSpanForm = lazyregexp.New(`^(?:infinity|(?:\s*\+?(?:[0-9]+(?:\.[0-9]+)?|
 // checkValues refuses a value that systemd cannot parse, unless a later line replaces it. Some versions of systemd ignore such a
 // line, others refuse the unit, and a later one may give it a meaning.
 func (u *unitFile) checkValues() error {
-	for _, st := range u.effective(isList) {
+	for _, st := range u.effective() {
 		kind, choices := kindOfKey(st.section, st.key), strings.Fields(keyChoices[st.key])
 		if kind == boolean {
 			choices = []string{"yes", "no"}

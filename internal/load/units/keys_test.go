@@ -107,7 +107,7 @@ func TestRepeatedAndEmptyKeysCountAsInSystemd(t *testing.T) {
 		}
 		err := u.add(u.name, strings.ReplaceAll(text, " ", "\n"))
 		var got []string
-		for _, st := range u.effective(isList) {
+		for _, st := range u.effective() {
 			got = append(got, st.key+"="+st.value)
 		}
 		if strings.Join(got, " ") != want || err != nil {

@@ -27,9 +27,8 @@ func withLinks(m Machine, links ...string) Machine {
 	return m
 }
 
-// describeConversion returns the commands and schedules of the apps and their notes, or the error. An argument is a name, a path or a listing.
-func describeConversion(m Machine, args ...string) string {
-	var files []File
+// filesFor returns the input of a conversion. An argument is a name, a path or a listing.
+func filesFor(m Machine, args []string) (files []File) {
 	for _, arg := range args {
 		switch text, _ := m.readUnitText(arg); {
 		case strings.Contains(arg, "\n"):
@@ -40,8 +39,12 @@ func describeConversion(m Machine, args ...string) string {
 			files = append(files, File{Unit: arg})
 		}
 	}
+	return files
+}
 
-	r, err := Convert(files, m, false)
+// describeConversion returns the commands and schedules of the apps and their notes, or the error.
+func describeConversion(m Machine, args ...string) string {
+	r, err := Convert(filesFor(m, args), m, false)
 	if err != nil {
 		return err.Error()
 	}

@@ -100,5 +100,5 @@ func (x *unitIndex) readTimers(more []string) (timers []*unitFile) {
 
 // repeats reports whether a timer has a calendar or an interval.
 func (u *unitFile) repeats() bool {
-	return slices.ContainsFunc(u.effective(isList), func(st setting) bool { return hasAnyPrefix(st.key, "OnCalendar", "OnUnit") })
+	return slices.ContainsFunc(u.effective(), func(st setting) bool { return hasAnyPrefix(st.key, "OnCalendar", "OnUnit") })
 }

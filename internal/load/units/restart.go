@@ -36,7 +36,7 @@ func (s *service) convertRestart(st setting) {
 		if !s.isJob() && s.startsAtBoot() {
 			restart.On = intent.RestartOnBoot
 		} else if restart.Never = true; !s.isJob() {
-			s.note(st, "no boot starts the unit, so the app runs only at apply and by ganglion start; otherwise write restart { on = \"boot\" }")
+			s.note(st, "no boot starts the unit, so the app runs only at apply and by ganglion start; otherwise replace its block by restart { on = \"boot\" }")
 		}
 	case "on-failure", "on-abnormal", "on-abort":
 		if !s.isJob() {

@@ -52,7 +52,7 @@ func (s *service) convert() error {
 		s.app.Place.Host = s.machine.Name
 	}
 
-	settings := s.effective(isList)
+	settings := s.effective()
 	for _, step := range []func([]setting) error{s.convertUser, s.convertKind, s.convertDirectories, s.convertEnvironment, s.convertCommands} {
 		if err := step(settings); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (s *service) convertSetting(st setting) error {
 		converters[st.key](s, setting{st.section, st.key, value})
 	case isProtection(st.key): // see convertSandbox
 	default:
-		s.note(st, s.adviceFor(st.key))
+		s.note(st, s.adviceFor(st))
 	}
 	return nil
 }
@@ -234,8 +234,10 @@ func (s *service) convertStopTimeout(st setting) {
 
 func (s *service) convertRunTimeout(st setting) {
 	switch span, ok := parseSpan(st.value); {
-	case !ok && s.isJob():
+	case st.value == "infinity" && s.isJob(), st.value == "0" && s.isJob():
 	case s.isJob() && st.key != "RuntimeMaxSec" && s.last("Service", "Type") != "oneshot": // it limits only the start
+	case !ok && s.isJob():
+		s.note(st, "the job has no timeout; set run.timeout to at most 30 days")
 	case s.isJob():
 		s.try(st, func(a *intent.App) { a.Run.Timeout = span })
 	case st.key == "RuntimeMaxSec":

@@ -14,7 +14,7 @@ import (
 
 // convertTimer returns the schedule of the service's timer. That is its first calendar, or else its first interval.
 func (s *service) convertTimer() (schedule string, _ error) {
-	settings := slices.DeleteFunc(s.timer.effective(isList), func(st setting) bool { return st.section != "Timer" })
+	settings := s.timer.effective()
 	chosen := slices.IndexFunc(settings, func(st setting) bool { return st.key == "OnCalendar" })
 	if chosen < 0 {
 		chosen = slices.IndexFunc(settings, func(st setting) bool { return strings.HasPrefix(st.key, "OnUnit") })
@@ -26,6 +26,9 @@ func (s *service) convertTimer() (schedule string, _ error) {
 	for i, st := range settings {
 		switch {
 		case i == chosen, st.key == "Unit", st.key == "AccuracySec", st.key == "Persistent":
+		case needlessKeys[st.key], st.key == "Description", st.key == "After", st.key == "Before":
+		case st.section == "Unit":
+			s.note(st, "this line of its timer is left out; if it must hold for each run, put it into the service, and convert again")
 		case strings.HasPrefix(st.key, "On"):
 			s.note(st, "a job has one schedule; declare a job for each")
 		default:

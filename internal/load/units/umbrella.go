@@ -10,7 +10,7 @@ import (
 // checkUmbrella refuses a unit that only starts and stops others, and the units of Debian's PostgreSQL.
 func (u *unitFile) checkUmbrella() error {
 	var programs []string
-	for _, st := range u.effective(isList) {
+	for _, st := range u.effective() {
 		if words := strings.Fields(st.value); st.section == "Service" && isCommandKey(st.key) && len(words) > 0 {
 			programs = append(programs, path.Base(strings.TrimLeft(words[0], "-@:+!")))
 		}

@@ -219,7 +219,7 @@ func TestUnitConversionReportsEachSettingItCannotConvert(t *testing.T) {
 		"RootDirectory=/srv":                  "RootDirectory=/srv: this protection is lost",
 		"PrivateSomethingNew=yes":             "protection is lost",
 		"MemoryMax=50%":                       "this limit is lost",
-		"Nice=5":                              "Nice=5: an app has no such field; put the line into /etc/systemd/system/ganglion-web-.service.d/",
+		"Nice=5":                              "Nice=5: an app has no such field; put the line below [Service] into /etc/systemd/system/ganglion-web-.service.d/",
 		"User=shop\nGroup=www-data":           "Group=www-data",
 		"KillSignal=SIGSTOP":                  "KillSignal=SIGSTOP: left out",
 		"SetCredential=db:hunter2":            "SetCredential=…: declare a secret",
