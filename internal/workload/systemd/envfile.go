@@ -86,10 +86,10 @@ func validEnvValue(v string) bool {
 }
 
 // addedByPID1 are the variables that PID 1 gives services by default. A copy gets
-// only the variables in docs/apps.md.
+// only the variables in docs/apps.md. MAINPID is missing, because only ExecStop= gets it, and needs it.
 var addedByPID1 = []string{
 	"HOME", "LOGNAME", "USER", "SHELL", "LANG", "LANGUAGE", "LC_ALL", "TERM",
-	"INVOCATION_ID", "JOURNAL_STREAM", "SYSTEMD_EXEC_PID", "SYSTEMD_LOG_LEVEL", "NOTIFY_SOCKET", "MAINPID", "MANAGERPID",
+	"INVOCATION_ID", "JOURNAL_STREAM", "SYSTEMD_EXEC_PID", "SYSTEMD_LOG_LEVEL", "NOTIFY_SOCKET", "MANAGERPID",
 	"STATE_DIRECTORY", "RUNTIME_DIRECTORY", "CACHE_DIRECTORY", "LOGS_DIRECTORY", "CONFIGURATION_DIRECTORY", "CREDENTIALS_DIRECTORY",
 	"LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "WATCHDOG_USEC", "WATCHDOG_PID",
 	"MEMORY_PRESSURE_WATCH", "MEMORY_PRESSURE_WRITE", "FDSTORE", "SERVICE_RESULT", "EXIT_CODE", "EXIT_STATUS",
