@@ -409,7 +409,6 @@ app "all" {
 		"app.Count":                         true, "app.Singleton": true, "app.Schedule": true, "app.Once": true, // exclude per_host
 		"app.Resources": true, "app.Place.Require": true, "app.Place.Spread": true, // in the example of the reference
 		"app.Place.Host": true, // excludes hosts
-		"app.Sandbox":    true, // in TestEachKeyOfASandboxIsReadAndPrinted
 		// in TestPrintedHCLReproducesEveryFieldOfADeclaration:
 		"app.NoBackup": true, "app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
 		"app.Sandbox": true, "app.Run.ExtraHosts": true, "app.Run.DNS": true, "app.Run.DropCapabilities": true, "app.Run.NoNewPrivileges": true,

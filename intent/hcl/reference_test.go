@@ -38,7 +38,9 @@ func TestReferencePageMatchesTheCode(t *testing.T) {
 
 	r := reference{t: t, comments: map[string]string{}, constants: map[string]string{}, paths: map[reflect.Type]string{}}
 	r.readSources()
-	r.blocksOf("", reflect.ValueOf(in.Normalize()))
+	in = in.Normalize()
+	in.Apps[0].Sandbox = &intent.Sandbox{} // Normalize removes an empty one
+	r.blocksOf("", reflect.ValueOf(in))
 	docstest.Section(t, "fields.md", "fields", r.text.String(), *update)
 }
 

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
 func TestConvertCommandTranslatesUnitsAndComposeProjects(t *testing.T) {
@@ -56,4 +58,18 @@ func TestConvertRefusesRisksUntilTheyAreAccepted(t *testing.T) {
 	if got.code != 0 || strings.Contains(got.out+got.errs, "hunter2") || readSource(t, "-", got.out).out != "1 app" {
 		t.Errorf("%+v", got)
 	}
+}
+
+// The hosts of a virtual mesh have no systemd.
+func TestPlanAndStatusSayWhyASandboxedAppIsNotPlaced(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 10, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		const app = "app \"web\" {\n run { command = [\"/bin/web\"] }\n sandbox { private_tmp = true }\n}"
+		for _, line := range []string{"plan -", "apply - --detach", "status web"} {
+			got, _ := onMesh(t, m, app, strings.Fields(line)...)
+			if !strings.HasPrefix(line, "apply") && !strings.Contains(got.out+got.errs, "unable to enforce a sandbox (that needs the driver systemd") {
+				t.Errorf("%s: %+v", line, got)
+			}
+		}
+	})
 }
