@@ -215,23 +215,28 @@ func (c *clients) backends(host, app string) (list []netip.AddrPort) {
 	return list
 }
 
-// dialService connects as the kernel's rules do. They balance a refused SYN anew. With healing, they send a repeated SYN to
-// another host.
+// dialService connects as the kernel's rules do. They balance a refused SYN anew, until the last attempt. With healing, they send
+// each repeated SYN to a host that the connection has not tried.
 func (c *clients) dialService(ctx context.Context, host, app string) *process {
 	var addr netip.AddrPort
+	var tried []netip.Addr
 	for syn := 1; ; syn++ {
 		list := c.backends(host, app)
-		others := slices.DeleteFunc(slices.Clone(list), func(o netip.AddrPort) bool { return o.Addr() == addr.Addr() })
+		others := slices.DeleteFunc(slices.Clone(list), func(o netip.AddrPort) bool { return slices.Contains(tried, o.Addr()) })
 		switch {
 		case len(list) == 0:
 			return nil
-		case c.healing && syn == 2 && len(others) > 0:
+		case c.healing && syn > 1 && len(others) > 0:
 			addr = others[c.draw(len(others))]
 		case !slices.Contains(list, addr):
 			addr = list[c.nextTurn(host, app)%len(list)]
 		}
+		tried = append(tried, addr.Addr())
 
 		p, err := c.connect(host, addr)
+		if err != nil && syn >= min(max(len(list), 2), 6) {
+			return nil
+		}
 		if err != nil {
 			addr = netip.AddrPort{}
 		}
