@@ -17,7 +17,7 @@ import (
 // installDropIns gives the instance shop-web@eu an alias, a timer, and drop-ins in all kinds of directories. Each pair of
 // directories has a file of one name, which sets a variable to its directory.
 const installDropIns = `cd /usr/lib/systemd/system
-printf '%s\n' '[Service]' 'ExecStart=/bin/true' 'Environment="NAMES=%n %N %p %P %i %I %j %J %f %H %l" \' '# a comment \' \
+printf '%s\n' '[Service]' 'ExecStart=/bin/sleep 1' 'Environment="NAMES=%n %N %p %P %i %I %j %J %f %H %l" \' '# a comment \' \
 	'"PLACES=%t %S %C %L %E %T %V %u %U %g %G %h"' >shop-web@.service
 printf '[Timer]\nOnCalendar=daily\nOnBootSec=\nOnUnitActiveSec=15min\n[Install]\nWantedBy=timers.target\n' >shop-web@.timer
 ln -s $PWD/shop-web@.service /etc/systemd/system/store@.service
