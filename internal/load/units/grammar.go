@@ -63,7 +63,7 @@ func (u *unitFile) add(file, text string) error {
 		case hasAnyPrefix(line, ".include ", ".include\t"):
 			return fmt.Errorf("%s: line %d: only old versions of systemd read .include; put the lines of that file in its place", quote(file), number)
 		case section == "" || !assigns || key == "":
-			u.remark("line %d of %s is no setting; systemd ignores it too", number, file)
+			u.addRemark("line %d of %s is no setting; systemd ignores it too", number, file)
 		default:
 			if u.addSetting(setting{section, key, value}); section == "X-Container" || section == "X-Kube" || section == "X-Pod" {
 				return quadletError(u.name)

@@ -52,8 +52,8 @@ func newUnitIndex(m Machine, dirs []string) *unitIndex {
 	return x
 }
 
-// find returns the main name of a unit, and its file or that of its template. file is empty if the unit has none.
-func (x *unitIndex) find(name string) (mainName, file string) {
+// findUnit returns the main name of a unit, and its file or that of its template. file is empty if the unit has none.
+func (x *unitIndex) findUnit(name string) (mainName, file string) {
 	for range maxLinks {
 		entry := name
 		if x.files[entry] == "" {
@@ -73,7 +73,7 @@ func (x *unitIndex) namesOf(name string) []string {
 	names := []string{name}
 	for _, link := range slices.Sorted(maps.Keys(x.aliases)) {
 		alias := withInstance(link, instanceOf(name))
-		if mainName, _ := x.find(alias); mainName == name && alias != name {
+		if mainName, _ := x.findUnit(alias); mainName == name && alias != name {
 			names = append(names, alias)
 		}
 	}
@@ -122,9 +122,9 @@ func dropInStems(name string) []string {
 	return slices.Concat([]string{name, templateOf(name)}, plain, ofInstance)
 }
 
-// read returns a unit with its drop-ins, or nil if it has no file.
-func (x *unitIndex) read(name string) (*unitFile, error) {
-	name, file := x.find(name)
+// readUnit returns a unit with its drop-ins, or nil if it has no file.
+func (x *unitIndex) readUnit(name string) (*unitFile, error) {
+	name, file := x.findUnit(name)
 	if file == "" {
 		return nil, nil
 	}

@@ -64,22 +64,22 @@ func (u *unitFile) addSetting(st setting) {
 		u.canBeEnabled = u.canBeEnabled || st.value != ""
 	case st.section == "Install", strings.HasPrefix(st.section, "X-"), strings.HasPrefix(st.key, "X-"):
 	case st.section != "Unit" && st.section != own:
-		u.ignore(st, "systemd ignores the section ["+st.section+"] too")
+		u.ignoreSetting(st, "systemd ignores the section ["+st.section+"] too")
 	case kind == unknownKey && (kindOfKey("Unit", st.key) != unknownKey || kindOfKey(own, st.key) != unknownKey):
-		u.ignore(st, "systemd ignores this key in ["+st.section+"] too")
+		u.ignoreSetting(st, "systemd ignores this key in ["+st.section+"] too")
 	case kind == unknownKey && (st.section != "Service" || !isProtection(st.key)): // a later version may enforce a protection
-		u.ignore(st, fmt.Sprintf("systemd up to version %d has no such key, and ignores it too", newestSystemd))
+		u.ignoreSetting(st, fmt.Sprintf("systemd up to version %d has no such key, and ignores it too", newestSystemd))
 	case st.value == "" && kind != optionalValue && kind != resettableList:
-		u.ignore(st, "an empty value does not reset this key; systemd ignores it too")
+		u.ignoreSetting(st, "an empty value does not reset this key; systemd ignores it too")
 	case st.key == "Unit" && u.last("Timer", "Unit") != "":
-		u.ignore(st, "a timer starts only the first unit that it names; systemd ignores this one too")
+		u.ignoreSetting(st, "a timer starts only the first unit that it names; systemd ignores this one too")
 	default:
 		u.settings = append(u.settings, st)
 	}
 }
 
-// ignore records why a setting is left out. It hides the value, which may be a password under any key.
-func (u *unitFile) ignore(st setting, reason string) {
+// ignoreSetting records why a setting is left out. It hides the value, which may be a password under any key.
+func (u *unitFile) ignoreSetting(st setting, reason string) {
 	line := quote(st.key) + "="
 	if st.value != "" {
 		line += "…"

@@ -35,7 +35,7 @@ type unitFile struct {
 
 type setting struct{ section, key, value string }
 
-func (u *unitFile) remark(format string, args ...any) {
+func (u *unitFile) addRemark(format string, args ...any) {
 	u.remarks = append(u.remarks, Note{Unit: u.name, Text: fmt.Sprintf(format, args...)})
 }
 
@@ -73,7 +73,7 @@ func readUnits(files []File, m Machine) ([]*unitFile, error) {
 	for _, f := range files {
 		some, err := r.readFile(f)
 		if err == nil {
-			err = r.keep(some...)
+			err = r.addUnits(some...)
 		}
 		if err != nil {
 			return nil, err
@@ -88,8 +88,8 @@ func readUnits(files []File, m Machine) ([]*unitFile, error) {
 	return r.units, r.addTimers()
 }
 
-// keep checks units and adds them. A unit may come twice, as under its name and its alias.
-func (r *reader) keep(units ...*unitFile) error {
+// addUnits checks units and adds them. A unit may come twice, as under its name and its alias.
+func (r *reader) addUnits(units ...*unitFile) error {
 	for _, u := range units {
 		if isTemplate(u.name) && path.Ext(u.name) == ".timer" { // checkKind refuses a service
 			return fmt.Errorf("%s: %w", quote(u.name), u.templateError())
@@ -163,7 +163,7 @@ func (r *reader) readFile(f File) ([]*unitFile, error) {
 func (r *reader) readListed(files []listedFile) ([]*unitFile, error) {
 	all, err := readListing(files)
 	for _, u := range all {
-		if _, file := r.installed.find(u.name); file != "" {
+		if _, file := r.installed.findUnit(u.name); file != "" {
 			u.index = r.installed
 		}
 	}
@@ -180,7 +180,7 @@ func (r *reader) readInstalled(arg string) (*unitFile, error) {
 		return nil, otherTypeError(name)
 	}
 
-	u, err := r.installed.read(name)
+	u, err := r.installed.readUnit(name)
 	if err == nil && (u == nil || !validUnitName().MatchString(name)) {
 		return nil, fmt.Errorf("%s is neither a file nor a unit of this machine; convert on the unit's host", quote(arg))
 	}
@@ -191,7 +191,7 @@ func (r *reader) readInstalled(arg string) (*unitFile, error) {
 // those beside its file.
 func (r *reader) readUnitFile(f File) (*unitFile, error) {
 	m, dir, name := r.installed.machine, path.Dir(f.Path), path.Base(f.Path)
-	mainName, file := r.installed.find(name)
+	mainName, file := r.installed.findUnit(name)
 	inUse, _ := m.readUnitText(file) // nothing is in use if the unit is missing or masked
 	isInUse := len(inUse) > 0 && bytes.Equal(inUse, f.Text)
 
@@ -208,7 +208,7 @@ func (r *reader) readUnitFile(f File) (*unitFile, error) {
 
 	u, err := newUnitIndex(m, []string{dir}).readWithText(name, f.Path, f.Text)
 	if dropIns, _ := r.installed.dropInsOf(mainName); err == nil && file != "" && len(dropIns) > 0 {
-		u.remark("this file differs from the installed unit, so these drop-ins are left out: %s", strings.Join(dropIns, ", "))
+		u.addRemark("this file differs from the installed unit, so these drop-ins are left out: %s", strings.Join(dropIns, ", "))
 	}
 	return u, err
 }

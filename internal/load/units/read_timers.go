@@ -19,7 +19,7 @@ func (u *unitFile) resolveService() (err error) {
 	}
 
 	if u.starts = cmp.Or(u.starts, strings.TrimSuffix(u.name, ".timer")+".service"); u.index != nil {
-		u.starts, _ = u.index.find(u.starts)
+		u.starts, _ = u.index.findUnit(u.starts)
 	}
 	return nil
 }
@@ -29,11 +29,11 @@ func (r *reader) addServiceOf(timer *unitFile) error {
 	if path.Ext(timer.starts) != ".service" || timer.index == nil || r.unitNamed(timer.starts) != nil {
 		return nil
 	}
-	u, err := timer.index.read(timer.starts)
+	u, err := timer.index.readUnit(timer.starts)
 	if u == nil {
 		return err
 	}
-	return r.keep(u)
+	return r.addUnits(u)
 }
 
 // addTimers looks for the timers that start the services, and were not given. A service would otherwise turn from a job
@@ -66,12 +66,12 @@ func (r *reader) addTimers() error {
 			seen[timer.name] = true
 			switch hasTimer := slices.ContainsFunc(r.units, func(u *unitFile) bool { return u.starts == service.name }); {
 			case hasTimer:
-				service.remark("its other timer %s is left out; convert that timer apart, and rename its app", timer.name)
+				service.addRemark("its other timer %s is left out; convert that timer apart, and rename its app", timer.name)
 			case !slices.Contains(enabled, timer.name) || !timer.repeats():
-				service.remark("its timer %s is not enabled or does not repeat, and is left out; for a job with its schedule, name that unit too", timer.name)
+				service.addRemark("its timer %s is not enabled or does not repeat, and is left out; for a job with its schedule, name that unit too", timer.name)
 			default:
-				service.remark("%s starts it, so it becomes a job with that schedule", timer.name)
-				if err := r.keep(timer); err != nil {
+				service.addRemark("%s starts it, so it becomes a job with that schedule", timer.name)
+				if err := r.addUnits(timer); err != nil {
 					return err
 				}
 			}
@@ -88,7 +88,7 @@ func (x *unitIndex) readTimers(more []string) (timers []*unitFile) {
 		if path.Ext(name) != ".timer" || isTemplate(name) {
 			continue
 		}
-		switch u, err := x.read(name); {
+		switch u, err := x.readUnit(name); {
 		case u != nil && u.resolveService() == nil:
 			timers = append(timers, u)
 		case u != nil || err != nil:
