@@ -94,7 +94,7 @@ func (f *sourceFile) sortedError() error {
 }
 
 // maxWhy limits the characters of one message, with its ellipsis, since it may quote the user's text.
-const maxWhy = 341
+const maxWhy = 360
 
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {

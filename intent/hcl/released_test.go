@@ -91,7 +91,7 @@ func outcome(lines, known []string) string {
 	}
 	if problems, ok := errors.AsType[*hcl.Error](err); ok {
 		for i, p := range problems.Problems { // that release cut a message sooner, and a later field would move the cut
-			later := strings.NewReplacer("no_backup, ", "", ", sandbox", "", ", wait_for, max_delay", "", "exit, failure or boot", "exit or failure")
+			later := strings.NewReplacer("no_backup, wait_for, max_delay, ", "", ", sandbox", "", "exit, failure or boot", "exit or failure")
 			problems.Problems[i].Why = clip.Runes(later.Replace(p.Why), 301)
 		}
 		return takesList.ReplaceAllStringFunc(fmt.Sprintln(problems.Problems), func(list string) string {
