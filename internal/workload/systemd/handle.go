@@ -298,8 +298,8 @@ func (h *handle) stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 		return nil
 	}
 
-	gentle := grace > 0 && sig > 0
-	if gentle && (sig != cmp.Or(h.spec.Settings.Stop.Signal, unitStopSignal) || grace >= unitStopTime) {
+	gentle, known := grace > 0 && sig > 0, h.spec.Settings.Stop
+	if gentle && (sig != cmp.Or(known.Signal, unitStopSignal) || grace >= unitStopTime && grace > known.Grace) {
 		restore, err := h.d.bus.overrideStopSignalAndTimeout(ctx, h.unit, sig, grace)
 		if err != nil {
 			return err

@@ -17,9 +17,8 @@ import (
 const runtimeUnits = "/run/systemd/system"
 
 // overrideStopSignalAndTimeout makes PID 1 stop a unit by another signal, or with a longer timeout, than the unit was made with. PID 1
-// has no call for that, so this takes a drop-in and a reload, which is slow (tens of milliseconds) and rare: most apps
-// stop by SIGTERM within half a minute. The agent cannot send the signal itself, because PID 1 would then restart the
-// process.
+// has no call for that, so this takes a drop-in and a reload, which is slow (tens of milliseconds) and rare: a unit is made with
+// the stop block of its app. The agent cannot send the signal itself, because PID 1 would then restart the process.
 func (b *bus) overrideStopSignalAndTimeout(ctx context.Context, unit string, sig syscall.Signal, grace time.Duration) (restore func(), err error) {
 	dir := filepath.Join(runtimeUnits, unit+".d")
 	path := filepath.Join(dir, "stop.conf")
