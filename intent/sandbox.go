@@ -58,6 +58,8 @@ type Sandbox struct {
 	IPAddressAllow []string `json:"ip_address_allow,omitempty"` // exceptions to IPAddressDeny, such as "localhost"
 
 	TasksMax int `json:"tasks_max,omitempty" hcl:",nonzero"` // limit of processes and threads; the host's DefaultTasksMax holds if it is lower
+
+	LimitMEMLOCK string `json:"limit_memlock,omitempty"` // with "0", the copy cannot lock memory
 }
 
 // maxSandboxValues limits each list of a Sandbox.

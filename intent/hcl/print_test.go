@@ -287,6 +287,7 @@ app "agent" {
     ip_address_deny           = ["any"]
     ip_address_allow          = ["localhost"]
     tasks_max                 = 64
+    limit_memlock             = "0"
   }
 }
 

@@ -56,7 +56,7 @@ var allowedFields = map[string]string{
 		"ProtectKernelModules ProtectKernelTunables PrivateDevices PrivateIPC PrivateMounts PrivateNetwork PrivateTmp PrivateUsers ReadOnlyPaths " +
 		"InaccessiblePaths NoExecPaths CapabilityBoundingSet NoNewPrivileges LockPersonality MemoryDenyWriteExecute RemoveIPC RestrictRealtime " +
 		"RestrictSUIDSGID RestrictNamespaces RestrictAddressFamilies SystemCallFilter SystemCallErrorNumber SystemCallArchitectures DevicePolicy " +
-		"DeviceAllow IPAddressDeny IPAddressAllow TasksMax ReadWritePaths", // the last is valid only with run.user
+		"DeviceAllow IPAddressDeny IPAddressAllow TasksMax LimitMEMLOCK ReadWritePaths", // the last is valid only with run.user
 	"Apps.Routes": "Path Port Clients Redirect Sticky",
 }
 

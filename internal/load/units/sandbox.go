@@ -63,7 +63,7 @@ func (s *service) convertSandbox(settings []setting) {
 }
 
 func protectsNothing(st setting) bool {
-	return isFalse(st.value) || harmlessValues[st.key+"="+st.value]
+	return isFalse(st.value) && st.key != "LimitMEMLOCK" || harmlessValues[st.key+"="+st.value]
 }
 
 // linesOf returns the lines of a key that count.
@@ -113,6 +113,8 @@ func (s *service) convertProtection(key hardening.Key, lines []setting) {
 		case problem == nil:
 		case key.Name == "TasksMax" && st.value == "infinity":
 			s.note(st, "a copy has at most the host's DefaultTasksMax; raise that in /etc/systemd/system.conf if the program needs more")
+		case key.Kind == hardening.NoResource: // the line grants an amount
+			s.note(st, s.adviceFor(st))
 		case slices.Contains([]string{"ReadWritePaths", "ExecPaths", "IPAddressAllow"}, key.Name): // exceptions
 			s.note(st, "left out: "+firstProblem(problem))
 		default:

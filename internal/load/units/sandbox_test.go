@@ -22,6 +22,8 @@ func TestProtectionsBecomeTheSandbox(t *testing.T) {
 	for lines, want := range map[string]intent.Sandbox{
 		"ProtectHome=yes\nProtectHome=no\nDevicePolicy=auto\nTasksMax=infinity": {},
 		"ProtectHome=on\nPrivateTmp=1\nTasksMax=1\nPrivateUsers=self":           {ProtectHome: "true", PrivateTmp: true, TasksMax: 1, PrivateUsers: true},
+		"LimitMEMLOCK=0":                        {LimitMEMLOCK: "0"},
+		"LimitMEMLOCK=0\nLimitMEMLOCK=infinity": {},
 		"DynamicUser=yes\nProtectSystem=full\nProtectHome=tmpfs\nPrivateTmp=no": implied,
 		"CapabilityBoundingSet=CAP_KILL\nCapabilityBoundingSet=":                {CapabilityBoundingSet: []string{"none"}},
 		"CapabilityBoundingSet=CAP_KILL\nCapabilityBoundingSet=~":               {},

@@ -19,6 +19,7 @@ const (
 	Flag          Kind = iota // true
 	Choice                    // one of Key.Words
 	Count                     // a positive number
+	NoResource                // 0, because another value could raise the host's limit
 	Errno                     // the name of an error
 	Namespaces                // true, or one line of names
 	Paths                     // an absolute path in each value; "-" before it means that it may be missing
@@ -35,7 +36,7 @@ type Key struct {
 	Name  string // systemd's name, which is also the name of the field of intent.Sandbox
 	Kind  Kind
 	Since int      // the first version of systemd that knows the key
-	Words []string // the values of a Choice or of Architectures
+	Words []string // the values of a Choice, NoResource or Architectures
 }
 
 // keys is never modified. It has no key that can add a right, such as AmbientCapabilities= or SecureBits=. It also has none that
@@ -79,6 +80,7 @@ var keys = []Key{
 	{Name: "IPAddressDeny", Kind: Addresses, Since: 235},
 	{Name: "IPAddressAllow", Kind: Addresses, Since: 235},
 	{Name: "TasksMax", Kind: Count, Since: 227},
+	{Name: "LimitMEMLOCK", Kind: NoResource, Since: 1, Words: []string{"0"}},
 }
 
 // laterWords has the first version of systemd for the values that are newer than their key, and than version 243.

@@ -64,7 +64,7 @@ func (k Key) Check(value string) error {
 	switch k.Kind {
 	case Flag:
 		valid, want = value == True, True
-	case Choice, Architectures:
+	case Choice, NoResource, Architectures:
 		valid, want = slices.Contains(k.Words, value), "one of "+strings.Join(k.Words, ", ")
 	case Count:
 		n, err := strconv.Atoi(value)

@@ -151,7 +151,7 @@ const (
 		Host.Name Host.Labels Host.ReflexAddresses Host.ReflexUnits Host.HostPaths Host.HTTP Host.LocalRepairs App.WaitFor Stop.FirstSignal
 		Sandbox.ProtectSystem Sandbox.ProtectHome Sandbox.ProtectProc Sandbox.ProcSubset Sandbox.ReadOnlyPaths Sandbox.ReadWritePaths
 		Sandbox.InaccessiblePaths Sandbox.NoExecPaths Sandbox.ExecPaths Sandbox.CapabilityBoundingSet Sandbox.RestrictNamespaces
-		Sandbox.RestrictAddressFamilies Sandbox.SystemCallFilter Sandbox.SystemCallErrorNumber Sandbox.SystemCallArchitectures
+		Sandbox.LimitMEMLOCK Sandbox.RestrictAddressFamilies Sandbox.SystemCallFilter Sandbox.SystemCallErrorNumber Sandbox.SystemCallArchitectures
 		Sandbox.DevicePolicy Sandbox.DeviceAllow Sandbox.IPAddressDeny Sandbox.IPAddressAllow`
 )
 

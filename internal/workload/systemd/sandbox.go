@@ -101,6 +101,8 @@ func settingProps(s hardening.Setting) (props []property) {
 	case hardening.Count:
 		n, _ := strconv.ParseUint(first, 10, 64)
 		return []property{prop(s.Name, n)}
+	case hardening.NoResource:
+		return []property{prop(s.Name, uint64(0)), prop(s.Name+"Soft", uint64(0))}
 	case hardening.Errno:
 		return []property{prop(s.Name, errnoNumber(first))}
 	case hardening.Namespaces:

@@ -28,7 +28,7 @@ func strictestSandbox(programs ...string) *intent.Sandbox {
 		ReadOnlyPaths: []string{"/", "-/missing"}, InaccessiblePaths: []string{"/etc/apt"}, NoExecPaths: []string{"/"}, ExecPaths: []string{"/usr/lib"},
 		CapabilityBoundingSet: []string{"none"}, RestrictNamespaces: "true", RestrictAddressFamilies: []string{"none"},
 		SystemCallFilter: []string{"@system-service", "~@privileged @resources @setuid @timer"}, SystemCallArchitectures: []string{"native"},
-		DevicePolicy: "strict", DeviceAllow: []string{"/dev/null rw"}, TasksMax: 32,
+		DevicePolicy: "strict", DeviceAllow: []string{"/dev/null rw"}, TasksMax: 32, LimitMEMLOCK: "0",
 	}
 	for _, key := range hardening.Keys() {
 		if key.Kind == hardening.Flag {
