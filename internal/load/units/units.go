@@ -144,6 +144,8 @@ func (c *converter) orderStarts() {
 
 const hclHeader = `# Converted from units of systemd. The comments above an app say what is left to do.
 # A unit names no ports: add a port, a check and a route to each app that serves.
+# Unlike a unit, a copy does not ignore SIGPIPE, gains no rights by sudo or setuid programs unless it is root,
+# and gets the variables of the agent in place of systemd's, such as SHELL and NOTIFY_SOCKET.
 `
 
 func (c *converter) result() (r Result, _ error) {
