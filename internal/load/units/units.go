@@ -146,6 +146,7 @@ const hclHeader = `# Converted from units of systemd. The comments above an app 
 # A unit names no ports: add a port, a check and a route to each app that serves.
 # Unlike a unit, a copy does not ignore SIGPIPE, gains no rights by sudo or setuid programs unless it is root,
 # and gets the variables of the agent in place of systemd's, such as SHELL and NOTIFY_SOCKET.
+# An end by a SIGTERM from elsewhere, and a missing program of ExecCondition=, count as failures.
 `
 
 func (c *converter) result() (r Result, _ error) {
