@@ -30,6 +30,9 @@ func FindPrivilegedSetting(s *State, app intent.App, appliedApps []intent.App) (
 	if app.Run.Image != "" {
 		rights = privilegesOfContainer(app)
 	}
+	if len(app.WaitFor) > 0 { // systemd orders the copy's stop before each job of those units
+		rights = append(rights, PrivilegedSetting{Field: "wait_for", Does: "can hold up units of the hosts"})
+	}
 
 	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
 		if lender, _, ok := app.Volumes[name].Lender(name); ok {
@@ -93,8 +96,12 @@ func privilegesOfNativeApp(app intent.App) (settings []PrivilegedSetting) {
 		}
 	}
 	add(app.Run.User != "", "run.user", "names a user of the hosts", "remove it, and the app gets a user of its own")
-	add(app.Sandbox != nil && len(app.Sandbox.ExecPaths) > 0, "sandbox.exec_paths", "can lift noexec from a file system of the hosts, by a link",
-		"remove it; the app's package stays executable")
+	if s := app.Sandbox; s != nil {
+		add(len(s.ExecPaths) > 0, "sandbox.exec_paths", "can lift noexec from a file system of the hosts, by a link",
+			"remove it; the app's package stays executable")
+		add(len(s.IPAddressAllow) > 0, "sandbox.ip_address_allow", "can lift an IPAddressDeny= of the hosts", "remove it, and name each denied network")
+		add(len(s.DeviceAllow) > 0, "sandbox.device_allow", "can lift a DevicePolicy= of the hosts", "")
+	}
 	add(app.Run.RuntimeDir != "", "run.runtime_dir", "takes a directory in /run of the hosts", "use ${state.dir}")
 	for _, mountPoint := range slices.Sorted(maps.Keys(app.Mounts)) {
 		add(true, "mounts."+mountPoint, "opens "+app.Mounts[mountPoint].Host+" of the hosts", "use a volume or a file")

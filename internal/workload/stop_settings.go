@@ -10,6 +10,9 @@ import (
 // ShutdownGrace is the least time that a copy gets to end when its host shuts down.
 const ShutdownGrace = 30 * time.Second
 
+// maxShutdownGrace limits how long one app can hold up the shutdown of its host.
+const maxShutdownGrace = 10 * time.Minute
+
 // StopSettings are the parts of an app's stop block that a driver must know at the start.
 type StopSettings struct {
 	FirstSignal syscall.Signal `json:"first_signal,omitempty"` // the main process gets it before the signal of Handle.Stop; 0: none
@@ -33,7 +36,7 @@ func StopSettingsOf(app intent.App) (s StopSettings) {
 		s.Signal = signal
 	}
 	if grace := app.Stop.Grace.Std(); grace > ShutdownGrace {
-		s.Grace = grace
+		s.Grace = min(grace, maxShutdownGrace)
 	}
 	return s
 }

@@ -27,7 +27,8 @@ var refusedFields = map[string]any{
 
 	"Apps.Ports.Static": 80, "Apps.Ports.Publish": intent.HostPort("443"),
 	"Apps.Volumes.Path": nil, "Apps.Volumes.From": "db", "Apps.Volumes.Backup": &intent.Backup{To: "s3"},
-	"Apps.Sandbox.ExecPaths": nil, "Apps.Secrets": nil, "Apps.Mounts": nil,
+	"Apps.Sandbox.ExecPaths": nil, "Apps.Sandbox.IPAddressAllow": nil, "Apps.Sandbox.DeviceAllow": nil,
+	"Apps.WaitFor": nil, "Apps.Secrets": nil, "Apps.Mounts": nil,
 	"Apps.Place.Avoid": []string{"db"}, "Apps.Place.With": []string{"db"},
 	"Apps.Reflexes.Scope": "host", "Apps.Reflexes.Act": []intent.Action{{Op: "run"}}, "Apps.Reflexes.LocalRepair": nil,
 	"Apps.Routes.Name": "db.example.org", "Apps.Routes.TLS": "db-certificate",
@@ -35,7 +36,7 @@ var refusedFields = map[string]any{
 
 // allowedFields holds the other fields, by what encloses them. None of them reaches beyond the app.
 var allowedFields = map[string]string{
-	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout WaitFor MaxDelay NoBackup",
+	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout MaxDelay NoBackup",
 	"Apps.Run": "Command Before Artifact Digest Env Dir Timeout Umask OpenFiles Args NoExpose Hostname Init ShmSize Sysctls ReadOnly " +
 		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers Pull",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",
@@ -56,7 +57,7 @@ var allowedFields = map[string]string{
 		"ProtectKernelModules ProtectKernelTunables PrivateDevices PrivateIPC PrivateMounts PrivateNetwork PrivateTmp PrivateUsers ReadOnlyPaths " +
 		"InaccessiblePaths NoExecPaths CapabilityBoundingSet NoNewPrivileges LockPersonality MemoryDenyWriteExecute RemoveIPC RestrictRealtime " +
 		"RestrictSUIDSGID RestrictNamespaces RestrictAddressFamilies SystemCallFilter SystemCallErrorNumber SystemCallArchitectures DevicePolicy " +
-		"DeviceAllow IPAddressDeny IPAddressAllow TasksMax LimitMEMLOCK ReadWritePaths", // the last is valid only with run.user
+		"IPAddressDeny TasksMax LimitMEMLOCK ReadWritePaths", // the last is valid only with run.user
 	"Apps.Routes": "Path Port Clients Redirect Sticky",
 }
 

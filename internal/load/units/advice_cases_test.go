@@ -134,6 +134,8 @@ func adviceOnCommands() []adviceCase {
 		{says: "into run.env", given: lines("PassEnvironment=A"), app: `run { env = { A = "1" } }`},
 		{says: "API_TOKEN looks like a password", given: lines(token)},
 		{says: "before apply, run: ganglion secret set web-token", given: lines(newStart + "/bin/x --token=hunter2")},
+		{says: "stands for the whole URL", given: lines(newStart + "/bin/x postgres://a:hunter2@db/a")},
+		{says: "among other words", given: lines(newStart + "/bin/sh -c 'API_TOKEN=hunter2 x'"), then: new(lines(token + newStart + "/bin/sh -c x"))},
 		{says: "declare a secret", given: lines("LoadCredential=key:/a"), app: `secret "key" {}`},
 		{says: "a variable of its own", given: lines("Environment=\"A=-v --password=a\"\n" + newStart + "/bin/x $A"), then: new(lines(token + newStart + "/bin/x -v --password=${API_TOKEN}"))},
 		{says: "a script that reads", given: lines(token + "ExecStartPre=/bin/y\nExecStartPre=/bin/y $API_TOKEN"), then: new(lines(token + "ExecStartPre=/opt/script"))},

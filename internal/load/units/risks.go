@@ -2,6 +2,7 @@ package units
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -33,6 +34,11 @@ func (s *service) noteRisk(kind api.RiskKind, st setting, text string) {
 var (
 	// passwordFlag matches an option whose next argument is a password.
 	passwordFlag = lazyregexp.New(`(?i)^--?[\w.-]*(pass(word|wd|phrase)?|token|secret|api-?key)$`)
+	// negatingFlag matches an option such as --no-password, which takes no argument.
+	negatingFlag = lazyregexp.New(`(?i)^--?(no|skip|ask|without)-`)
+	// mysqlProgram matches the programs that take a password as -pVALUE, and mysqlCall such a call in a script.
+	mysqlProgram = lazyregexp.New(`(^|/)(mysql|mariadb)[\w-]*$`)
+	mysqlCall    = lazyregexp.New(`\b(mysql|mariadb)[\w-]*\s([^|;&]*\s)?-p\S`)
 	// optionName matches the beginning of an argument such as --password=VALUE.
 	optionName = lazyregexp.New(`^[\w.-]+=`)
 	// keyFile matches an argument that names the file of a key.
@@ -47,20 +53,26 @@ func (s *service) hidePasswords(c *command) error {
 	for i := 1; i < len(c.words); i++ {
 		word := c.words[i]
 		plain := wordWithSecret().ReplaceAllString(word, "")
-		followsFlag := passwordFlag().MatchString(c.words[i-1]) && plain == word && word != "" && !strings.HasPrefix(word, "-")
+		isFlag := passwordFlag().MatchString(c.words[i-1]) && !negatingFlag().MatchString(c.words[i-1])
+		followsFlag := isFlag && plain == word && word != "" && !strings.HasPrefix(word, "-")
+		isForMySQL := len(plain) > len("-p") && strings.HasPrefix(plain, "-p") && slices.ContainsFunc(c.words[:i], mysqlProgram().MatchString)
 		switch {
-		case !followsFlag && (!hasPassword(plain) || keyFile().MatchString(word)):
+		case !followsFlag && !isForMySQL && !mysqlCall().MatchString(plain) && (!hasPassword(plain) || keyFile().MatchString(word)):
 			continue
 		case s.showsSecrets:
 			s.noteRisk(api.RiskPasswordInArgument, c.setting, "an argument looks like a password, which is in this file, and which all users of the host can read")
 			continue
 		case plain != word:
 			return errors.New("an argument has a password beside a secret variable; give that password a variable too, or use --secrets")
+		case !followsFlag && !isForMySQL && strings.ContainsAny(word, " \t\n"):
+			return errors.New("an argument has a password among other words; give the password a variable of its own, or use --secrets")
 		}
 
 		name, value := c.words[i-1], word
 		prefix := ""
-		if !followsFlag {
+		if isForMySQL {
+			name, prefix, value = "password", "-p", word[len("-p"):]
+		} else if !followsFlag {
 			prefix = optionName().FindString(word)
 			name, value = prefix, strings.TrimPrefix(word, prefix)
 		}
@@ -73,8 +85,11 @@ func (s *service) hidePasswords(c *command) error {
 			put(&s.app.Secrets, secret, intent.Secret{})
 		}
 		c.words[i] = prefix + intent.SecretValue(secret)
-		s.noteRisk(api.RiskPasswordInArgument, c.setting,
-			"an argument looks like a password, which all users of the host can read; before apply, run: ganglion secret set "+secret)
+		found := "an argument looks like a password, which all users of the host can read"
+		if !followsFlag && strings.Contains(value, "://") {
+			found += "; the secret stands for the whole URL"
+		}
+		s.noteRisk(api.RiskPasswordInArgument, c.setting, found+"; before apply, run: ganglion secret set "+secret)
 	}
 	return nil
 }

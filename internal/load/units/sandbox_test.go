@@ -62,7 +62,7 @@ func TestPasswordInAnArgumentBecomesASecretAndARisk(t *testing.T) {
 		"--requirepass hunter2 -v":        {"--requirepass", "${secret.web-requirepass.value}", "-v"},
 		"--db=postgres://a:hunter2@db/a":  {"--db=${secret.web-db.value}"},
 		"amqp://a:hunter2@queue":          {"${secret.web-argument.value}"},
-		"-c 'x --password hunter2; y'":    {"-c", "${secret.web-argument.value}"},
+		"mysqldump -uroot -phunter2 shop": {"mysqldump", "-uroot", "-p${secret.web-password.value}", "shop"},
 		"--token=hunter2 --token=hunter3": {"--token=${secret.web-token.value}", "--token=${secret.token-2.value}"},
 	} {
 		r, risks := convertWithRisks(t, "ExecStart=/bin/x "+arguments)
@@ -74,7 +74,17 @@ func TestPasswordInAnArgumentBecomesASecretAndARisk(t *testing.T) {
 		}
 	}
 
-	if r, risks := convertWithRisks(t, "Environment=TOKEN=a\nExecStart=/bin/x --tls-key=/etc/a.pem --token ${TOKEN} --no-password -v"); len(risks) > 0 {
+	if r, risks := convertWithRisks(t, "Environment=TOKEN=a\nExecStart=/bin/x --tls-key=/etc/a.pem --token ${TOKEN} --no-password shop -p80"); len(risks) > 0 {
 		t.Errorf("%s", r.HCL)
+	}
+}
+
+// A secret in the place of the script would leave a command that does nothing, and succeeds.
+func TestPasswordInAScriptIsRefused(t *testing.T) {
+	for _, script := range []string{"PGPASSWORD=hunter2 pg_dump shop >/srv/shop.sql", "x --password hunter2; y", "mysqldump -u root -phunter2 shop | gzip"} {
+		unit := File{Path: "/tmp/web.service", Text: []byte("[Service]\nExecStart=/bin/sh -c '" + script + "'\n")}
+		if _, err := Convert([]File{unit}, box(), false); err == nil || !strings.Contains(err.Error(), "among other words") || strings.Contains(err.Error(), "hunter") {
+			t.Errorf("%s: %v", script, err)
+		}
 	}
 }

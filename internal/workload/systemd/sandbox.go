@@ -190,7 +190,7 @@ func (d *Driver) ownPrograms(p *preparedStart, path string, argv []string) (prog
 	if path != p.path {
 		programs = append(programs, path)
 	}
-	if slices.Index(argv, workload.BeforeName) > 0 {
+	if p.path == "/bin/sh" && slices.Index(argv, workload.BeforeName) > 0 {
 		programs = append(programs, p.path)
 	}
 	return programs
