@@ -28,7 +28,7 @@ type attempt struct {
 func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer e.leaveQueue()
 	if e.waitStart = e.begun; e.grpc {
-		e.call = &callBody{pipe: newPipedBody(&clientBody{client: &e.client}), share: bufferShare{total: &e.server.buffered}}
+		e.call = &callBody{pipe: newPipedBody(&clientBody{client: &e.client}), share: bufferShare{total: &e.server.keptOfCalls}}
 	} else if r.Body != nil {
 		e.upload = &upload{rest: &clientBody{client: &e.client, limited: true}, share: bufferShare{total: &e.server.buffered}}
 		r.Body = e.upload
@@ -88,14 +88,14 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // prepareRepeatOnNewConnection follows the close of a kept connection, and holds nothing against the copy. The copy may also
-// have crashed while it ran the request. So this is the request's only repetition, and a client that is not sticky prefers
-// another copy.
+// have crashed while it ran the request. So the request may reach only one other copy, which a client that is not sticky
+// prefers at once.
 func (e *exchange) prepareRepeatOnNewConnection(p *pool) {
 	if e.sticky || !e.hasUntriedSoundCopy(p) {
 		e.allowRepeatAt(e.chosen)
 	}
 	e.chosen.health.forgetSent()
-	e.chosen, e.repeatable, e.waitStart = nil, false, time.Now()
+	e.closedBy, e.chosen, e.repeatable, e.waitStart = e.chosen.endpoint, nil, false, time.Now()
 }
 
 // retryOnce sends a request again that a copy has broken off: to another copy if one accepts a connection, or else to the
@@ -168,6 +168,9 @@ func (e *exchange) sendAttempt(r *http.Request, p *pool, to choice) (*http.Respo
 		return nil, err
 	}
 	e.leaveQueue()
+	if e.closedBy != nil {
+		e.repeatable, e.closedBy = e.sticky && to.endpoint == e.closedBy && e.hasUntriedCopy(p), nil
+	}
 	e.chosen, e.from.pinned, e.sent = to.backend, to.pinned, time.Now()
 	a := &attempt{sent: e.sent, repeatable: e.repeatable, canFailOver: e.repeatable && e.hasUntriedCopy(p), first: first, pinned: to.pinned}
 

@@ -46,7 +46,8 @@ type exchange struct {
 	ignorableError bool // the failure does not count against the copy; see brokenURLDetector
 	grpc           bool
 	sticky         bool
-	repeatable     bool // the request may be sent again
+	repeatable     bool      // the request may be sent again
+	closedBy       *endpoint // the copy that has closed the request's kept connection, until the next attempt
 	from           sender
 
 	tried       []*backend      // the copies of this pass over the pool

@@ -142,7 +142,7 @@ func TestGRPCCallIsRepeatedOnlyIfTheCopyHasNotProcessedIt(t *testing.T) {
 			want(t, name+": calls", calls.Load(), c.calls)
 			want(t, name+": the next call", ask(client, grpcCall(strings.NewReader("next"))).body, "next")
 			want(t, name+": counts", r.counted(), c.counts)
-			want(t, name+": buffered bytes", r.buffered.Load(), 0)
+			want(t, name+": buffered bytes", r.keptOfCalls.Load(), 0)
 		})
 	}
 }
@@ -170,7 +170,7 @@ func TestRepeatedGRPCCallKeepsStreaming(t *testing.T) {
 			expect(message)
 		}
 		synctest.Wait()
-		want(t, "buffered bytes of an answered call", r.buffered.Load(), 0)
+		want(t, "buffered bytes of an answered call", r.keptOfCalls.Load(), 0)
 	})
 }
 
@@ -240,5 +240,24 @@ func FuzzProtocolErrorsAreCountedWhereverReadsEnd(f *testing.F) {
 			c.countProtocolErrors(frames.Next(1 + int(readSize)))
 		}
 		want(t, "count", int(c.protocolErrors.Load()), bytes.Count(codes, []byte{byte(http2.ErrCodeProtocol)}))
+	})
+}
+
+func TestOpenGRPCCallTakesNothingFromTheBufferOfUploads(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		r.SetTable(web(r.copy("v1", func(_ http.ResponseWriter, q *http.Request) { io.Copy(io.Discard, q.Body) })))
+		messages, send := io.Pipe()
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			ask(r.client(2), grpcCall(messages))
+		}()
+
+		send.Write(make([]byte, 900<<10))
+		synctest.Wait()
+		want(t, "buffered bytes", r.buffered.Load(), 0)
+		want(t, "the call is kept", r.keptOfCalls.Load() > 0, true)
+		send.Close()
+		<-ended
 	})
 }

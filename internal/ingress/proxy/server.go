@@ -56,7 +56,8 @@ type Server struct {
 	counters  counters
 	endpoints map[netip.AddrPort]*endpoint
 
-	buffered atomic.Int64 // bytes of request bodies that are currently buffered
+	buffered    atomic.Int64 // bytes of request bodies that are currently buffered
+	keptOfCalls atomic.Int64 // the same for gRPC calls, which may stay open for days, and must not crowd out uploads
 
 	shuttingDown atomic.Bool
 	streams      context.Context // ends when streams are to be cut

@@ -2,8 +2,10 @@ package proxy
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -35,4 +37,25 @@ func TestStickyClientFailsOverToASingleBackend(t *testing.T) {
 	if len(chosen) != len(all)-1 {
 		t.Errorf("the clients of the lost copy go to %v", chosen)
 	}
+}
+
+func TestStickyClientLeavesACopyThatClosesNewConnectionsToo(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var broken atomic.Bool
+		own := r.copy("v1", func(w http.ResponseWriter, _ *http.Request) {
+			if broken.Load() {
+				panic(http.ErrAbortHandler)
+			}
+			io.WriteString(w, "own")
+		})
+		table := web(own, r.copy("v1", says("other")))
+		table.Routes[0].Sticky = true
+		r.SetTable(table)
+
+		client, cookie := r.client(1), "ganglion-"+cookieID("web:http")+"="+cookieID(own.Addr.String())
+		for _, body := range []string{"own", "other"} {
+			want(t, "the answer", ask(client, request("GET", "http://web.test/", nil, "Cookie", cookie)).body, body)
+			broken.Store(true)
+		}
+	})
 }
