@@ -131,8 +131,8 @@ func TestLinesThatSystemdIgnoresAreNamed(t *testing.T) {
 		}
 	}
 
-	r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\n\n# /a.timer\n[Timer]\nOnCalendar=daily\nPersistant=true\n", box())
-	if notes := fmt.Sprint(r.Notes); !strings.Contains(notes, "a.timer: Persistant=") {
+	r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\n\n# /a.timer\n[Timer]\nOnCalendar=daily\nPersists=true\n", box())
+	if notes := fmt.Sprint(r.Notes); !strings.Contains(notes, "a.timer: Persists=") {
 		t.Errorf("a timer has the notes %s", notes)
 	}
 }
