@@ -23,16 +23,18 @@ case $2 in
 say) echo $3; exit ${4:-0};;
 die) kill -KILL $$;;
 signals)
+	sleep 1000 & # before the traps, or it could lose a signal between its fork and its exec
 	trap 'echo QUIT' QUIT; trap 'echo TERM; exit' TERM; trap 'echo USR1; exit' USR1
-	sh -c 'trap "echo child-TERM; exit" TERM; echo child; while :; do sleep 1000 & wait; done' &
+	sh -c 'sleep 1000 & trap "echo child-TERM; exit" TERM; echo child; while :; do wait; done' &
 	echo up
-	while :; do sleep 1000 & wait; done;;
+	while :; do wait; done;;
 gate) test -e /run/gate && echo open || echo closed; exec sleep 1000;;
 mount)
 	look() { mountpoint -q $1 && echo mounted || echo unmounted; }
+	sleep 1000 &
 	trap "sleep 1; look $3; exit" TERM
 	look $3
-	while :; do sleep 1000 & wait; done;;
+	while :; do wait; done;;
 esac
 `
 

@@ -123,7 +123,7 @@ func TestChildInItsOwnSessionGetsTheStopSignal(t *testing.T) {
 
 func TestFirstSignalAndMainOnlyDecideWhoGetsWhichSignal(t *testing.T) {
 	const script = `trap "echo QUIT" QUIT; trap "echo TERM; exit" TERM
-		sh -c 'trap "echo child; exit" TERM; echo up; while :; do sleep 1000 & wait; done' &
+		sh -c 'sleep 1000 & trap "echo child; exit" TERM; echo up; while :; do wait; done' &
 		while :; do wait; done`
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
