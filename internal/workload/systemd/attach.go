@@ -26,7 +26,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		return workload.Exit{}, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
 
-	spec.SelfHeal, spec.Once, spec.MayEnd, spec.Lease = false, false, false, nil // the command's unit must not inherit these
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the command's unit must not inherit these
 	if c.Term != "" {
 		if spec.Env = maps.Clone(spec.Env); spec.Env == nil {
 			spec.Env = map[string]string{}
@@ -34,7 +34,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		spec.Env["TERM"] = c.Term
 	}
 
-	p, err := d.prepareCommand(ctx, spec, c.Argv)
+	p, err := d.prepareCommand(ctx, spec, c.Argv, false)
 	if err != nil {
 		return workload.Exit{}, err
 	}

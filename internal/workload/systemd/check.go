@@ -40,8 +40,8 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
 
-	spec.SelfHeal, spec.Once, spec.MayEnd, spec.Lease = false, false, false, nil // the check's unit must not inherit these
-	p, err := d.prepareCommand(ctx, spec, argv)
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // the check's unit must not inherit these
+	p, err := d.prepareCommand(ctx, spec, argv, false)
 	if err != nil {
 		return nil, err
 	}

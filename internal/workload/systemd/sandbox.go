@@ -41,7 +41,7 @@ func (d *Driver) addSandbox(ctx context.Context, p *preparedStart, path string, 
 
 	block := *spec.Sandbox
 	admitOwnPrograms(&block, spec, d.ownPrograms(p, path, argv))
-	if spec.Lease != nil {
+	if p.hasKeeper {
 		admitKeeper(&block, spec)
 	}
 	keepExistingLimits(&block, spec, host.tasksMax, noExecMounts)
@@ -179,7 +179,7 @@ func keepNamespacesRestricted(unit string, spec workload.Spec) error {
 
 // ownPrograms returns the programs that run in a unit besides the app's own: the keeper, a shell, or env.
 func (d *Driver) ownPrograms(p *preparedStart, path string, argv []string) (programs []string) {
-	if p.spec.Lease != nil && len(d.cfg.Keeper) > 0 {
+	if p.hasKeeper && len(d.cfg.Keeper) > 0 {
 		programs = append(programs, d.cfg.Keeper[0])
 	} else if shell := execStartFor(path, argv, p.spec).Path; shell != path {
 		programs = append(programs, shell)

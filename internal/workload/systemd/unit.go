@@ -74,7 +74,8 @@ type preparedStart struct {
 
 	arguments []string // environment variables that carry the secrets used in the command's arguments
 
-	fileCaps program.Capabilities // the file capabilities that the programs may gain
+	fileCaps  program.Capabilities // the file capabilities that the programs may gain
+	hasKeeper bool                 // a keeper runs in the unit, which holds for a singleton, and not for its commands
 
 	image *imageCommand // nil if the copy runs no image
 }
@@ -86,7 +87,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 	}
 	spec.Command, spec.Env, spec.Volumes = slices.Clone(spec.Command), maps.Clone(spec.Env), slices.Clone(spec.Volumes)
 	spec.Binds = slices.Clone(spec.Binds)
-	p, err := d.prepareCommand(ctx, spec, spec.Command)
+	p, err := d.prepareCommand(ctx, spec, spec.Command, spec.Lease != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +122,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 }
 
 // prepareCommand prepares the parts that a copy and its checks have in common.
-func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []string) (*preparedStart, error) {
+func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []string, hasKeeper bool) (*preparedStart, error) {
 	if spec.Container != nil {
 		return prepareImage(d, spec, argv)
 	}
@@ -130,7 +131,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, copyDir)}
+	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, copyDir), hasKeeper: hasKeeper}
 	var err error
 	if p.path, err = program.FindExecutable(spec, argv[0], copyDir); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
