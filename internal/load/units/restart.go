@@ -2,7 +2,6 @@ package units
 
 import (
 	"cmp"
-	"path"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -57,8 +56,5 @@ func (s *service) convertRestart(st setting) {
 // startsAtBoot reports whether the unit can be enabled, or another unit of the machine links to it. A unit that is disabled
 // counts, because that is a step of moving it.
 func (s *service) startsAtBoot() bool {
-	return s.canBeEnabled || slices.ContainsFunc(unitDirs, func(dir string) bool {
-		links := slices.Concat(s.machine.glob(dir+"/*.wants/*"), s.machine.glob(dir+"/*.requires/*"))
-		return slices.ContainsFunc(links, func(link string) bool { return path.Base(link) == s.name })
-	})
+	return s.canBeEnabled || slices.Contains(newUnitIndex(s.machine, unitDirs).enabledUnits(), s.name)
 }
