@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// directoryHostSetup gives a host the user ann in a directory, and units that write what they may do to /srv/seen.
+// directoryHostSetup adds the NSS user ann to a host. It also adds units that record their rights in /srv/seen.
 const directoryHostSetup = `
 sed -i -E 's/^(passwd|group):.*/& extrausers/' /etc/nsswitch.conf
 echo ann:x:5000:5000::/home/ann:/bin/sh | tee /root/passwd >/var/lib/extrausers/passwd

@@ -176,7 +176,7 @@ func (e *exchange) finish() {
 	defer e.decrementOpenRequests()
 	if e.upload != nil {
 		e.upload.Close()
-		e.upload.share.release()
+		e.upload.share.releaseBytes()
 	}
 	if e.call != nil {
 		e.call.pipe.Close()

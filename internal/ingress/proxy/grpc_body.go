@@ -34,7 +34,7 @@ func (b *callBody) keepBytes(p []byte) {
 	defer b.mu.Unlock()
 	switch size := len(b.kept) + len(p); {
 	case b.dropped:
-	case size <= bufferSize, size <= maxKeptCallBytes && b.share.reserve(int64(len(p))):
+	case size <= bufferSize, size <= maxKeptCallBytes && b.share.reserveBytes(int64(len(p))):
 		b.kept = append(b.kept, p...)
 	default:
 		b.stopKeepingLocked()
@@ -55,7 +55,7 @@ func (b *callBody) stopKeeping() {
 
 func (b *callBody) stopKeepingLocked() {
 	b.kept, b.dropped = nil, true
-	b.share.release()
+	b.share.releaseBytes()
 }
 
 // callAttempt reads a callBody for one attempt. Close may be called during Read.

@@ -36,7 +36,7 @@ type bufferShare struct {
 	own   atomic.Int64
 }
 
-func (s *bufferShare) reserve(n int64) bool {
+func (s *bufferShare) reserveBytes(n int64) bool {
 	if s.total.Add(n) > maxAllBuffered {
 		s.total.Add(-n)
 		return false
@@ -45,7 +45,7 @@ func (s *bufferShare) reserve(n int64) bool {
 	return true
 }
 
-func (s *bufferShare) release() { s.total.Add(-s.own.Swap(0)) }
+func (s *bufferShare) releaseBytes() { s.total.Add(-s.own.Swap(0)) }
 
 // upload is a request body that is buffered before a copy is chosen. Application servers expect a proxy to do that: WSGI
 // apps treat a body without a length as empty, and a slow body makes a worker time out. Close may be called during Read.
@@ -69,7 +69,7 @@ func (u *upload) buffer(r *http.Request) error {
 		defer func() { _ = piped.SetReadDeadline(time.Time{}) }() // clear the deadline; an error only means that the body has already ended
 	}
 
-	for size == 0 || size <= maxBuffered && u.share.reserve(pieceSize) {
+	for size == 0 || size <= maxBuffered && u.share.reserveBytes(pieceSize) {
 		if u.pipe != nil {
 			_ = u.pipe.SetReadDeadline(time.Now().Add(min(bodyChunkTimeoutFor(r.Header), time.Until(deadline)))) // an error only means that the body has already ended
 		}
@@ -104,7 +104,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if n, _ := u.pieces.Read(p); n > 0 || len(p) == 0 { // its only error is io.EOF
 		return n, nil
 	}
-	u.share.release()
+	u.share.releaseBytes()
 	return u.rest.Read(p)
 }
 

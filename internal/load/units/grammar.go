@@ -43,8 +43,8 @@ func logicalLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// add appends the settings of one file, whose text has LF line ends.
-func (u *unitFile) add(file, text string) error {
+// addFile appends the settings of one file, whose text has LF line ends.
+func (u *unitFile) addFile(file, text string) error {
 	if strings.Contains(text, "\x00") {
 		return fmt.Errorf("%s: it has a zero byte; save the file as UTF-8", quote(file))
 	}

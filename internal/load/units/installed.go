@@ -142,7 +142,7 @@ func (x *unitIndex) readUnit(name string) (*unitFile, error) {
 func (x *unitIndex) readWithText(name, file string, text []byte) (*unitFile, error) {
 	u := &unitFile{name: name, path: file, index: x}
 	dropIns, err := x.dropInsOf(name)
-	if err := cmp.Or(err, u.add(path.Base(file), decodeLines(text))); err != nil {
+	if err := cmp.Or(err, u.addFile(path.Base(file), decodeLines(text))); err != nil {
 		return nil, err
 	}
 
@@ -151,7 +151,7 @@ func (x *unitIndex) readWithText(name, file string, text []byte) (*unitFile, err
 		if err != nil {
 			return nil, fmt.Errorf("read the drop-in %s: %w", quote(dropIn), err)
 		}
-		if err := u.add(path.Base(dropIn), decodeLines(text)); err != nil {
+		if err := u.addFile(path.Base(dropIn), decodeLines(text)); err != nil {
 			return nil, err
 		}
 	}

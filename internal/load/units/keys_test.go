@@ -79,7 +79,7 @@ func TestValuesAreJudgedAsSystemdJudgesThem(t *testing.T) {
 			continue // the key is not of this version
 		}
 		u := &unitFile{name: "a.service"}
-		err := u.add("a.service", "[Service]\n"+line)
+		err := u.addFile("a.service", "[Service]\n"+line)
 		if isTaken := err == nil && u.checkValues() == nil && len(u.remarks) == 0; isTaken != (complaints[line] == "") {
 			t.Errorf("%s: convert takes it: %v; systemd says %q", line, isTaken, complaints[line])
 		}
@@ -105,7 +105,7 @@ func TestRepeatedAndEmptyKeysCountAsInSystemd(t *testing.T) {
 		if strings.HasPrefix(text, "[Timer]") {
 			u.name = "a.timer"
 		}
-		err := u.add(u.name, strings.ReplaceAll(text, " ", "\n"))
+		err := u.addFile(u.name, strings.ReplaceAll(text, " ", "\n"))
 		var got []string
 		for _, st := range u.effective() {
 			got = append(got, st.key+"="+st.value)

@@ -107,7 +107,7 @@ func readListing(files []listedFile) (all []*unitFile, _ error) {
 		if instance := strings.TrimSuffix(path.Base(path.Dir(f.path)), ".d"); isUnitName(instance) && templateOf(instance) == u.name {
 			u.name = instance // only the directory of a drop-in shows the instance
 		}
-		if err := u.add(path.Base(f.path), f.text); err != nil {
+		if err := u.addFile(path.Base(f.path), f.text); err != nil {
 			return nil, err
 		}
 	}

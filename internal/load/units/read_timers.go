@@ -67,7 +67,7 @@ func (r *reader) addTimers() error {
 			switch hasTimer := slices.ContainsFunc(r.units, func(u *unitFile) bool { return u.starts == service.name }); {
 			case hasTimer:
 				service.addRemark("its other timer %s is left out; convert that timer apart, and rename its app", timer.name)
-			case !slices.Contains(enabled, timer.name) || !timer.repeats():
+			case !slices.Contains(enabled, timer.name) || !timer.hasRepeatingSchedule():
 				service.addRemark("its timer %s is not enabled or does not repeat, and is left out; for a job with its schedule, name that unit too", timer.name)
 			default:
 				service.addRemark("%s starts it, so it becomes a job with that schedule", timer.name)
@@ -98,7 +98,7 @@ func (x *unitIndex) readTimers(more []string) (timers []*unitFile) {
 	return timers
 }
 
-// repeats reports whether a timer has a calendar or an interval.
-func (u *unitFile) repeats() bool {
+// hasRepeatingSchedule reports whether a timer has a calendar or an interval.
+func (u *unitFile) hasRepeatingSchedule() bool {
 	return slices.ContainsFunc(u.effective(), func(st setting) bool { return hasAnyPrefix(st.key, "OnCalendar", "OnUnit") })
 }
