@@ -66,10 +66,20 @@ func (c *backendConn) Write(p []byte) (int, error) {
 }
 
 // ReadFrom lets bufio.Writer pass on each piece of a body at once.
-func (c *backendConn) ReadFrom(r io.Reader) (int64, error) {
+func (c *backendConn) ReadFrom(r io.Reader) (written int64, err error) {
+	if limited, ok := r.(*io.LimitedReader); ok { // net/http wraps a body of known length in that
+		if body, ok := limited.R.(*upload); ok {
+			written, err = body.writePieces(c, limited.N)
+			if limited.N -= written; err != nil {
+				return written, err
+			}
+		}
+	}
+
 	buffer := pooledBuffers{}.Get()
 	defer pooledBuffers{}.Put(buffer)
-	return io.CopyBuffer(struct{ io.Writer }{c}, r, buffer)
+	n, err := io.CopyBuffer(struct{ io.Writer }{c}, r, buffer)
+	return written + n, err
 }
 
 // isReusable reports whether the copy has neither closed this idle connection nor written to it, so that it can be reused.

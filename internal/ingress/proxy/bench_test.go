@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -79,6 +80,7 @@ type bench struct {
 	*testing.B
 	dir, copy string
 	pem       []byte
+	upload    []byte // the body of each request of HTTP/1
 }
 
 func (b bench) contender(name string) *contender {
@@ -142,6 +144,13 @@ func (b bench) nginx(name, upstream, location string) *contender {
 	return b.start(c, exec.Command("nginx", "-p", b.dir, "-e", "stderr", "-c", config))
 }
 
+func (b bench) nginxAsProxy() *contender {
+	return b.nginx("nginx", "upstream copy { server "+b.copy+"; keepalive 64; keepalive_requests 1000000; }", `
+		proxy_pass http://copy; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $http_host;
+		proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Real-Ip $remote_addr;
+		proxy_set_header X-Forwarded-Host $http_host; proxy_set_header X-Forwarded-Proto $scheme;`)
+}
+
 func (b bench) caddy() *contender {
 	c := b.contender("caddy")
 	config := b.file("caddy.json", fmt.Sprintf(`{
@@ -170,7 +179,7 @@ func (c *contender) megabytes(b bench) float64 {
 	return kB * 1024 / 1e6
 }
 
-// connect opens a connection, and returns a function that makes one request on it.
+// connect opens a connection, and returns a function that makes one request on it. That is a POST if b has an upload.
 func (c *contender) connect(b bench, protocol string) (request func() error, _ io.Closer) {
 	address := c.secure
 	if protocol == "http" {
@@ -196,16 +205,25 @@ func (c *contender) connect(b bench, protocol string) (request func() error, _ i
 		transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
 		return func() error { return check((&http.Client{Transport: transport}).Get("https://web.test/page")) }, conn
 	}
+	const head = " /page HTTP/1.1\r\nHost: web.test\r\nUser-Agent: bench\r\nAccept: */*\r\n"
+	message := []byte("GET" + head + "\r\n")
+	if b.upload != nil {
+		message = fmt.Appendf(nil, "POST%sContent-Length: %d\r\n\r\n%s", head, len(b.upload), b.upload)
+	}
 	answers := bufio.NewReader(conn)
 	return func() error {
-		io.WriteString(conn, "GET /page HTTP/1.1\r\nHost: web.test\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
+		conn.Write(message)
 		return check(http.ReadResponse(answers, nil))
 	}, conn
 }
 
 // cost returns the microseconds of CPU time a request, on kept connections.
 func (c *contender) cost(b bench, protocol string) float64 {
-	const connections, each = 32, 50
+	const connections = 32
+	each := 50
+	if len(b.upload) > bufferSize {
+		each = 5
+	}
 	var requests []func() error
 	for range connections {
 		request, conn := c.connect(b, protocol)
@@ -229,7 +247,7 @@ func (c *contender) cost(b bench, protocol string) float64 {
 	load(3)
 	before := c.cpu(b)
 	load(each)
-	return float64((c.cpu(b) - before).Microseconds()) / (connections * each)
+	return float64((c.cpu(b) - before).Microseconds()) / float64(connections*each)
 }
 
 // idle returns the megabytes that 1,000 connections add, after one request on each.
@@ -246,8 +264,8 @@ func (c *contender) idle(b bench, protocol string) (first, later float64) {
 	return first, c.megabytes(b) - before
 }
 
-func newBench(tb *testing.B) bench {
-	for _, program := range []string{"nginx", "caddy"} {
+func newBench(tb *testing.B, programs ...string) bench {
+	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
 			tb.Skip("needs " + program + ": make bench installs it")
 		}
@@ -263,12 +281,9 @@ func median(values []float64) float64 { return slices.Sorted(slices.Values(value
 // BenchmarkCPU loads the proxies in turns, so that a busy machine affects all alike. Each ratio is
 // the median of the ratios within a round.
 func BenchmarkCPU(tb *testing.B) {
-	b := newBench(tb)
+	b := newBench(tb, "nginx", "caddy")
 	ours, many, caddy := b.ours("ours", 10), b.ours("1000-routes", 1000), b.caddy()
-	nginx := b.nginx("nginx", "upstream copy { server "+b.copy+"; keepalive 64; keepalive_requests 1000000; }", `
-		proxy_pass http://copy; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $http_host;
-		proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Real-Ip $remote_addr;
-		proxy_set_header X-Forwarded-Host $http_host; proxy_set_header X-Forwarded-Proto $scheme;`)
+	nginx := b.nginxAsProxy()
 	for _, protocol := range []string{"http", "https"} {
 		costs := map[*contender][]float64{}
 		for range 15 {
@@ -297,8 +312,34 @@ func BenchmarkCPU(tb *testing.B) {
 	}
 }
 
+// BenchmarkUploads measures the CPU time of a POST in turns, as BenchmarkCPU does for a GET.
+func BenchmarkUploads(tb *testing.B) {
+	b := newBench(tb, "nginx")
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // nginx would answer before it has the body
+		if n, _ := io.Copy(io.Discard, r.Body); n > 0 && n == r.ContentLength {
+			io.WriteString(w, "hello")
+		}
+	}))
+	defer app.Close()
+	b.copy = app.Listener.Addr().String()
+	ours, nginx := b.ours("ours", 10), b.nginxAsProxy()
+
+	for name, size := range map[string]int{"1kB": 1e3, "1MB": 1e6} {
+		b.upload = make([]byte, size)
+		var ourCosts, nginxCosts, ratios []float64
+		for i := range 7 {
+			ourCosts, nginxCosts = append(ourCosts, ours.cost(b, "http")), append(nginxCosts, nginx.cost(b, "http"))
+			ratios = append(ratios, ourCosts[i]/nginxCosts[i])
+		}
+		b.ReportMetric(median(ourCosts), name+"-ours-µs")
+		b.ReportMetric(median(nginxCosts), name+"-nginx-µs")
+		b.ReportMetric(median(ratios), name+"-ours/nginx")
+	}
+	b.ReportMetric(0, "ns/op")
+}
+
 func BenchmarkIdleConnections(tb *testing.B) {
-	b := newBench(tb)
+	b := newBench(tb, "nginx", "caddy")
 	for _, protocol := range []string{"http", "https", "h2"} {
 		first, later := b.ours("ours", 10).idle(b, protocol)
 		_, caddy := b.caddy().idle(b, protocol)

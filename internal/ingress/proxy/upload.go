@@ -7,13 +7,15 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	maxBuffered    = 16 << 20 // limit on the bytes buffered for one request body
-	maxAllBuffered = 64 << 20 // limit on the bytes buffered for all bodies, not counting the first piece of each
+	maxBuffered    = 16 << 20  // limit on the bytes buffered for one request body
+	maxAllBuffered = 64 << 20  // limit on the bytes buffered for all bodies, not counting the first piece of each
+	largePieceSize = 256 << 10 // saves system calls, in a body that is declared to be long enough
 	// A request body of unknown length may be a stream that will not end until the client gets a response. So the proxy
 	// stops buffering and forwards the request if the body is slow. bodyChunkTimeout limits the wait for each chunk, and
 	// bufferTimeout the total.
@@ -49,8 +51,12 @@ func (s *bufferShare) releaseBytes() { s.total.Add(-s.own.Swap(0)) }
 
 // upload is a request body that is buffered before a copy is chosen. Application servers expect a proxy to do that: WSGI
 // apps treat a body without a length as empty, and a slow body makes a worker time out. Close may be called during Read.
+//
+// Only the goroutine that sends the body returns pieces to their pool, each after its last byte. The handler must not do that,
+// because that goroutine may outlive it. Pieces that are never sent become garbage.
 type upload struct {
-	pieces net.Buffers
+	pieces [][]byte
+	offset int // the bytes of the first piece that have been sent
 	rest   io.Reader
 	pipe   net.Conn // pipe through which a body of unknown length is read; otherwise nil
 	share  bufferShare
@@ -85,6 +91,10 @@ func (u *upload) buffer(r *http.Request) error {
 			return nil
 		case err != nil:
 			return err
+		case r.ContentLength-size > largePieceSize/2:
+			pieceSize = largePieceSize
+		default:
+			pieceSize = bufferSize
 		}
 	}
 	return nil
@@ -93,19 +103,61 @@ func (u *upload) buffer(r *http.Request) error {
 // readBodyChunk reads up to maxBytes bytes. Unlike io.ReadFull it returns the reader's own error, so a body that ends can be told
 // from one that breaks off.
 func readBodyChunk(r io.Reader, maxBytes int64) (piece []byte, err error) {
-	piece = make([]byte, 0, maxBytes)
+	piece = newPiece(maxBytes)
 	for n := 0; err == nil && len(piece) < cap(piece); piece = piece[:len(piece)+n] {
 		n, err = r.Read(piece[len(piece):cap(piece)])
 	}
 	return piece, err
 }
 
+var largePiecePool = sync.Pool{New: func() any { return new([largePieceSize]byte) }}
+
+// newPiece returns an empty piece. Beyond its length it may hold the bytes of another request.
+func newPiece(capacity int64) []byte {
+	switch capacity {
+	case bufferSize:
+		return pooledBuffers{}.Get()[:0]
+	case largePieceSize:
+		return largePiecePool.Get().(*[largePieceSize]byte)[:0]
+	}
+	return make([]byte, 0, capacity)
+}
+
+// advance marks n more bytes of the first piece as sent, and returns the piece to its pool if they were its last.
+func (u *upload) advance(n int) {
+	piece := u.pieces[0]
+	if u.offset += n; u.offset < len(piece) {
+		return
+	}
+	u.pieces[0], u.pieces, u.offset = nil, u.pieces[1:], 0
+	switch cap(piece) {
+	case bufferSize:
+		pooledBuffers{}.Put(piece[:bufferSize])
+	case largePieceSize:
+		largePiecePool.Put((*[largePieceSize]byte)(piece[:largePieceSize]))
+	}
+}
+
 func (u *upload) Read(p []byte) (int, error) {
-	if n, _ := u.pieces.Read(p); n > 0 || len(p) == 0 { // its only error is io.EOF
-		return n, nil
+	for len(u.pieces) > 0 {
+		n := copy(p, u.pieces[0][u.offset:])
+		if u.advance(n); n > 0 || len(p) == 0 {
+			return n, nil
+		}
 	}
 	u.share.releaseBytes()
 	return u.rest.Read(p)
+}
+
+// writePieces writes up to limit buffered bytes to w, without the copy that Read makes.
+func (u *upload) writePieces(w io.Writer, limit int64) (written int64, err error) {
+	for len(u.pieces) > 0 && written < limit && err == nil {
+		unsent, n := u.pieces[0][u.offset:], 0
+		n, err = w.Write(unsent[:min(int64(len(unsent)), limit-written)])
+		u.advance(n)
+		written += int64(n)
+	}
+	return written, err
 }
 
 func (u *upload) Close() error {

@@ -1,13 +1,21 @@
 package proxy
 
 import (
+	"bytes"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
+	"runtime/debug"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
 // measure answers with the declared length of the body, its real length, and how long it took to arrive.
@@ -111,4 +119,83 @@ func TestClientMaySendAllBeforeItReadsAnEarlyAnswer(t *testing.T) {
 	_, err := io.CopyN(c, zeros{}, 50e6)
 	must(t, err)
 	want(t, "status", readAnswer(c).code, 404)
+}
+
+// Each body consists of one byte of its own. Some copies answer early, so that their body is still being sent when the handler ends.
+func TestUploadsShareBuffersButNoBytes(t *testing.T) {
+	t.Parallel()
+	r := onLoopback(t)
+	r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/early" {
+			http.NewResponseController(w).EnableFullDuplex()
+			w.Header().Set("Content-Length", "0")
+			http.NewResponseController(w).Flush()
+		}
+		body, err := io.ReadAll(req.Body)
+		if own := req.Header.Get("Own-Byte"); bytes.Count(body, []byte(own)) != len(body) {
+			t.Errorf("a body of %d bytes %q has other bytes", len(body), own)
+		}
+		fmt.Fprint(w, len(body), err)
+	})))
+
+	sizes := []int{1, bufferSize - 1, bufferSize, bufferSize + 1, bufferSize + largePieceSize/2 + 1, bufferSize + largePieceSize, 1e6}
+	var clients sync.WaitGroup
+	for i, own := range []string{"a", "b", "c", "d", "e", "f"} {
+		client, early, declared := r.client(1+i%2), i >= 4, i < 2 || i >= 4
+		clients.Go(func() {
+			for _, size := range sizes {
+				req := request("PUT", "http://web.test/", strings.NewReader(strings.Repeat(own, size)))
+				req.Header.Set("Own-Byte", own)
+				if !declared {
+					req.ContentLength = -1
+				}
+				if early {
+					req.URL.Path = "/early"
+					ask(client, req)
+				} else {
+					want(t, "the body of "+own, ask(client, req).body, fmt.Sprint(size, nil))
+				}
+			}
+		})
+	}
+	clients.Wait()
+}
+
+// bufferedUpload returns an upload that has buffered body.
+func bufferedUpload(t *testing.T, body []byte) *upload {
+	u := &upload{rest: bytes.NewReader(body), share: bufferShare{total: new(atomic.Int64)}}
+	must(t, u.buffer(&http.Request{ContentLength: int64(len(body))}))
+	return u
+}
+
+func TestUploadKeepsItsBytesAfterItsHandlerHasEnded(t *testing.T) {
+	body := make([]byte, 1e6)
+	rand.Read(body)
+	late, sent := bufferedUpload(t, body), new(bytes.Buffer)
+	for step := int64(1); sent.Len() < len(body); step += 40000 {
+		late.Close()
+		late.share.releaseBytes()
+		bufferedUpload(t, make([]byte, len(body))) // overwrites each piece that is in a pool
+		late.writePieces(sent, step)
+		io.CopyN(sent, late, 1000)
+	}
+	want(t, "the late goroutine sends its own body", bytes.Equal(sent.Bytes(), body), true)
+}
+
+func TestUploadsReuseTheirBuffers(t *testing.T) {
+	tiertest.Slow(t, "counts allocations, and the race detector drops pooled buffers")
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection empties the pools
+	const uploads = 50
+	r, body := onLoopback(t), make([]byte, 1e6)
+	r.SetTable(web(r.copy("v1", measure)))
+	client := r.client(1)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range uploads {
+		want(t, "status", ask(client, request("PUT", "http://web.test/", bytes.NewReader(body))).code, 200)
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / uploads; each > uint64(len(body))/2 {
+		t.Errorf("an upload of %d bytes allocates %d", len(body), each)
+	}
 }
