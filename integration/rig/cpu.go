@@ -1,28 +1,17 @@
 package rig
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// CPUTime is the CPU time of a process, from the scheduler's own account.
+// CPUTime is the CPU time of a process, from the scheduler's own account. It includes threads that have ended.
 func CPUTime(t testing.TB, pid int) time.Duration {
-	var total time.Duration
-	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-	if err != nil || len(tasks) == 0 {
-		t.Fatalf("process %d has no schedstat", pid)
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // as clock_getcpuclockid makes it
+		t.Fatalf("read the CPU time of process %d: %v", pid, err)
 	}
-	for _, task := range tasks {
-		raw, _ := os.ReadFile(task)
-		if f := strings.Fields(string(raw)); len(f) > 0 {
-			ns, _ := strconv.ParseInt(f[0], 10, 64)
-			total += time.Duration(ns)
-		}
-	}
-	return total
+	return time.Duration(used.Nano())
 }
