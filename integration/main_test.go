@@ -80,7 +80,7 @@ func status(h *rig.Host, app string) (topology.AppStatus, error) {
 
 // awaitReady waits until an app has the given number of ready copies and no others, none of
 // them on the hosts in not.
-func awaitReady(t *testing.T, h *rig.Host, app string, ready int, not ...string) (topology.AppStatus, time.Duration) {
+func awaitReady(t testing.TB, h *rig.Host, app string, ready int, not ...string) (topology.AppStatus, time.Duration) {
 	t.Helper()
 	var st topology.AppStatus
 	took := rig.Await(t, func() (err error) {
