@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -80,6 +81,26 @@ func TestEventFollowerMissesNothingAcrossAReconnect(t *testing.T) {
 			hosts[1].mark(n)
 		}
 		waittest.For(t, "all marks", next)
+	}
+}
+
+func TestEventFollowerMissesNothingBetweenPages(t *testing.T) {
+	h := startHost(t, "h2", nil)
+	h.init(t)
+	const count = 200 // 4 MB, which is more than a page
+	for n := range count {
+		memberOf(h.agent).events.emit(eventlog.New(eventlog.AppSubject("web", "0"), events.AppReady{Version: fmt.Sprintf("%020000d", n)}))
+	}
+	n := 0
+	err := h.Stream(t.Context(), "/v1/events", url.Values{"follow": {"true"}, "since": {"1h"}, "app": {"web"}}, func(line []byte) bool {
+		if !bytes.Contains(line, fmt.Appendf(nil, `"%020000d"`, n)) {
+			t.Fatalf("event %d is %.200s", n, line)
+		}
+		n++
+		return n < count
+	})
+	if err != nil || n != count {
+		t.Errorf("%d of %d events: %v", n, count, err)
 	}
 }
 

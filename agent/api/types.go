@@ -453,6 +453,8 @@ type Removal struct {
 type Why struct {
 	Events  []events.Event `json:"events"`  // each cause before its effect
 	Missing []string       `json:"missing"` // hosts that could not be asked
+	// Truncated is set if the search has reached its limit of depth or time, so that earlier causes may be missing.
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 // NATS describes how a NATS client connects.

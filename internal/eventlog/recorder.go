@@ -1,14 +1,12 @@
 package eventlog
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -204,45 +202,55 @@ func (r *Recorder) Changed() <-chan struct{} { return r.appended.notifyWhenAbove
 // newest when Read was called. Evicted or damaged events are skipped, which shows as a gap in Seq. fn may be slow, and may
 // call the recorder.
 func (r *Recorder) Read(from uint64, fn func(events.Event) bool) error {
-	return r.read(from, func([]byte) bool { return true }, fn)
+	return r.ReadSelected(from, Selection{}, fn)
 }
 
-// Find calls fn for each event whose JSON contains one of the texts, in order. It scans the whole ring, at a few hundred
-// megabytes a second.
-func (r *Recorder) Find(texts []string, fn func(events.Event)) error {
-	containsText := func(json []byte) bool {
-		return slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(json, []byte(text)) })
-	}
-	return r.read(0, containsText, func(e events.Event) bool { fn(e); return true })
+// ReadSelected is like Read, but passes only the selected events, and skips the others without parsing them.
+func (r *Recorder) ReadSelected(from uint64, selection Selection, fn func(events.Event) bool) error {
+	_, err := r.read(from, selection, fn)
+	return err
 }
 
-func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(events.Event) bool) error {
-	err := r.ring.read(from, func(rec ringRecord) bool {
-		if !wanted(rec.payload) {
+// read is ReadSelected. It also returns the seq after the last record that it has looked at.
+func (r *Recorder) read(from uint64, selection Selection, fn func(events.Event) bool) (next uint64, err error) {
+	next = from
+	err = r.ring.read(from, func(rec ringRecord) bool {
+		next = rec.seq + 1
+		if !selection.MayMatch(rec.payload) {
 			return true
 		}
-		e, err := events.Parse(rec.payload)
-		if err != nil || e.Seq != rec.seq {
-			r.log.Warn("events: a record is not a valid event", "seq", rec.seq, "err", err)
-			return true
-		}
-		return fn(e)
+		e, ok := r.parseRecord(rec)
+		return !ok || !selection.Match(e) || fn(e)
 	})
 	if err != nil {
-		return fmt.Errorf("read events from %d: %w", from, err)
+		return next, fmt.Errorf("read events from %d: %w", from, err)
 	}
-	return nil
+	return next, nil
+}
+
+func (r *Recorder) parseRecord(rec ringRecord) (events.Event, bool) {
+	e, err := events.Parse(rec.payload)
+	if err != nil || e.Seq != rec.seq {
+		r.log.Warn("events: a record is not a valid event", "seq", rec.seq, "err", err)
+		return e, false
+	}
+	return e, true
 }
 
 // Follow is like Read, but waits for further events. It returns nil when fn returns false, and ctx's error when ctx ends.
 func (r *Recorder) Follow(ctx context.Context, from uint64, fn func(events.Event) bool) error {
+	return r.FollowSelected(ctx, from, Selection{}, fn)
+}
+
+// FollowSelected is like Follow, but passes only the selected events.
+func (r *Recorder) FollowSelected(ctx context.Context, from uint64, selection Selection, fn func(events.Event) bool) (err error) {
 	more := true
 	for more {
 		// Note the newest seq before reading, and afterwards wait for a higher one. Waiting for the next unread seq would
 		// spin if that record is damaged.
 		seen := r.Last()
-		err := r.Read(from, func(e events.Event) bool {
-			from, more = e.Seq+1, fn(e)
+		from, err = r.read(from, selection, func(e events.Event) bool {
+			more = fn(e)
 			return more && ctx.Err() == nil
 		})
 		if err != nil || !more {

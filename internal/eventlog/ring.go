@@ -55,6 +55,8 @@ type segment struct {
 	size  int64        // bytes that readers may read; the next record starts here
 	full  bool         // never to be appended to again
 	index []indexEntry // sparse index from seq to offset, ascending; empty for segments of an earlier process
+
+	search searchIndex
 }
 
 // indexEntry is an entry of a segment's sparse index: the offset at which the record with a seq starts.

@@ -11,13 +11,14 @@ import (
 type segmentView struct {
 	path          string
 	offset, size  int64
-	after, before uint64 // exclusive lower and upper bounds of the seqs in the view
+	after, before uint64       // exclusive lower and upper bounds of the seqs in the view
+	search        *searchIndex // of the whole segment
 }
 
 // viewOf returns the part of segment i that holds seqs >= from. The caller holds the lock, or is still opening the ring.
 func (r *segmentRing) viewOf(i int, from uint64) segmentView {
 	seg := r.segs[i]
-	v := segmentView{path: seg.path, size: seg.size, after: seg.first - 1, before: r.last + 1}
+	v := segmentView{path: seg.path, size: seg.size, after: seg.first - 1, before: r.last + 1, search: &seg.search}
 	if i+1 < len(r.segs) {
 		v.before = r.segs[i+1].first
 	}
@@ -70,7 +71,11 @@ func (r *segmentRing) scan(v segmentView, fn func(ringRecord) bool) error {
 		return err
 	}
 	defer f.Close()
+	return r.scanFile(f, v, fn)
+}
 
+// scanFile is scan for a segment that is open.
+func (r *segmentRing) scanFile(f io.ReaderAt, v segmentView, fn func(ringRecord) bool) error {
 	reader, _ := r.bufs.Get().(*bufio.Reader)
 	if reader == nil {
 		reader = bufio.NewReaderSize(nil, maxRecord)

@@ -2,6 +2,7 @@ package eventlog
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -35,22 +36,6 @@ func (i *Inquiry) Ask(ids ...string) {
 	}
 }
 
-// Of scans a host's recorded events, and collects those that matter to this root-cause search.
-func (i *Inquiry) Of(r *Recorder) error {
-	var texts []string
-	for _, subject := range i.subjects {
-		text := `"subject":"` + subject
-		if !strings.HasSuffix(subject, "/") {
-			text += `"`
-		}
-		texts = append(texts, text)
-	}
-	for id := range i.requestedIDs {
-		texts = append(texts, `"id":"`+id+`"`)
-	}
-	return r.Find(texts, i.Hear)
-}
-
 // Hear feeds one event into the root-cause search. The event is retained if its id was asked for. It is also retained if it
 // concerns something that is being explained, and is the newest of its category so far.
 func (i *Inquiry) Hear(e events.Event) {
@@ -58,15 +43,20 @@ func (i *Inquiry) Hear(e events.Event) {
 		i.foundByID[e.ID] = e
 	}
 	category := eventCategory(e)
-	if category == "" || !slices.ContainsFunc(i.subjects, func(s string) bool {
-		return e.Subject == s || strings.HasSuffix(s, "/") && strings.HasPrefix(e.Subject, s)
-	}) {
+	if category == "" || !i.isAbout(e.Subject) {
 		return
 	}
 	key := [2]string{e.Subject, category}
 	if before, ok := i.latest[key]; !ok || happenedBefore(before, e) {
 		i.latest[key] = e
 	}
+}
+
+// isAbout reports whether a subject is one of those to explain.
+func (i *Inquiry) isAbout(subject string) bool {
+	return slices.ContainsFunc(i.subjects, func(s string) bool {
+		return subject == s || strings.HasSuffix(s, "/") && strings.HasPrefix(subject, s)
+	})
 }
 
 // happenedBefore reports whether e happened before o. Events of different hosts are ordered by
@@ -82,7 +72,12 @@ func happenedBefore(e events.Event, o events.Event) bool {
 // "traffic". Within a category, a newer event about the same thing supersedes an older one. Routine events that say nothing
 // about a cause, such as host.vitals, get "".
 func eventCategory(e events.Event) string {
-	switch e.Kind() {
+	return kindCategory(e.Kind(), func() bool { return isAppOperationEvent(e) })
+}
+
+// kindCategory returns the category of an event of the given kind. It calls isOperation only if the data decides.
+func kindCategory(kind string, isOperation func() bool) string {
+	switch kind {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied", "user.emitted":
 		return ""
 	case "host.booted":
@@ -94,7 +89,7 @@ func eventCategory(e events.Event) string {
 	case "app.diverted", "app.undiverted", "host.diverted", "host.undiverted":
 		return "traffic"
 	case "intent.applied":
-		if isAppOperationEvent(e) {
+		if isOperation() {
 			return "operation"
 		}
 	case "app.placed", "app.unplaced", "app.moved", "host.joined", "host.left", "host.draining", "host.drained", "host.undrained", "host.removed":
@@ -105,9 +100,9 @@ func eventCategory(e events.Event) string {
 
 // isAppOperationEvent reports whether an event stops, starts, restarts, moves or scales an app.
 func isAppOperationEvent(e events.Event) bool {
-	data, _ := e.Payload() // nil if invalid
-	d, ok := data.(*events.IntentApplied)
-	return ok && (slices.Contains([]string{"stop", "start", "restart", "move"}, d.Op) || d.Op == "change" && slices.Equal(d.Fields, []string{"count"}))
+	var d events.IntentApplied
+	return json.Unmarshal(e.Data, &d) == nil &&
+		(slices.Contains([]string{"stop", "start", "restart", "move"}, d.Op) || d.Op == "change" && slices.Equal(d.Fields, []string{"count"}))
 }
 
 // Heard returns the events collected so far, sorted by time. To merge the results of several hosts, pass them to the Hear

@@ -1,7 +1,6 @@
 package eventlog
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -103,7 +102,7 @@ func (r *streamReader) scan(pattern string, since time.Time, skip func(string) b
 		}
 
 		for _, m := range page {
-			if skip(sourceHostOf(m.Data)) {
+			if skip(string(envelopeOf(m.Data).host)) {
 				continue // skip before parsing, which is the most expensive step
 			}
 			if e, err := events.Parse(m.Data); err == nil && !skip(e.Host()) && !e.Time.Before(since) && !fn(e) {
@@ -154,12 +153,4 @@ func (r *streamReader) fetchPage(request server.JSApiMsgGetRequest, timeout time
 		page = append(page, m)
 	}
 	return page, true, nil
-}
-
-// sourceHostOf extracts the source host from an event's JSON without parsing it. It relies on the exact format that a
-// recorder writes.
-func sourceHostOf(json []byte) string {
-	_, rest, _ := bytes.Cut(json, []byte(`"source":"`+events.SourcePrefix))
-	host, _, _ := bytes.Cut(rest, []byte(`"`))
-	return string(host)
 }

@@ -34,11 +34,12 @@ type eventsAPI struct {
 
 // eventQuery holds the parameters of a request for events.
 type eventQuery struct {
-	since   time.Time // zero means from now on if follow is set, and otherwise from the beginning
-	filter  subjects.Filter
-	follow  bool
-	after   uint64 // sequence number of the last event that a reconnecting client has received
-	resumes bool
+	since     time.Time // zero means from now on if follow is set, and otherwise from the beginning
+	selection eventlog.Selection
+	follow    bool
+	after     uint64 // sequence number of the last event that a reconnecting client has received
+	resumes   bool
+	maxBytes  int // a host ends its answer with the event that reaches this size; 0 means no limit
 }
 
 func parseEventQuery(q url.Values) (eventQuery, error) {
@@ -48,9 +49,15 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 	if pattern == "" {
 		pattern = ">"
 	}
-	if out.filter, err = subjects.CompileFilter(pattern); err != nil {
+	if out.selection.Filter, err = subjects.CompileFilter(pattern); err != nil {
 		return out, api.Errorf(api.CodeInvalid, "%v", err)
 	}
+	for _, app := range q["app"] {
+		if !subjects.ValidName(app) {
+			return out, api.Errorf(api.CodeInvalid, "app %q: want the name of an app", clip.Text(app))
+		}
+	}
+	out.selection.Apps = subjects.NewApps(q["app"])
 
 	out.follow = q.Get("follow") == "true"
 	if s := q.Get("since"); s != "" {
@@ -64,6 +71,11 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 		out.resumes = true
 		if out.after, err = strconv.ParseUint(s, 10, 64); err != nil {
 			return out, api.Errorf(api.CodeInvalid, "after %q: want a number", clip.Text(s))
+		}
+	}
+	if s := q.Get("max_bytes"); s != "" {
+		if out.maxBytes, err = strconv.Atoi(s); err != nil || out.maxBytes <= 0 {
+			return out, api.Errorf(api.CodeInvalid, "max_bytes %q: want a number above 0", clip.Text(s))
 		}
 	}
 	return out, nil
@@ -92,16 +104,25 @@ func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 
 	w.Header().Set(wire.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
 	out, has := newLineWriter(w), callerOf(r).Rights()
+	out.replay = !q.follow
+	sent := 0
 	yield := func(e events.Event) bool {
-		return !q.filter.Match(e) || !rights.MaySeeEvent(has, e) || out.putJSON(e)
+		if !rights.MaySeeEvent(has, e) {
+			return true
+		}
+		line, err := e.MarshalJSON()
+		sent += len(line)
+		return err == nil && out.put(line) && (q.maxBytes == 0 || sent < q.maxBytes)
 	}
 	if q.follow {
-		err = a.recorder.Follow(r.Context(), from, yield)
+		err = a.recorder.FollowSelected(r.Context(), from, q.selection, yield)
 	} else {
-		err = a.recorder.Read(from, yield)
+		err = a.recorder.ReadSelected(from, q.selection, yield)
 	}
 	if err != nil && r.Context().Err() == nil {
 		a.log.Warn("stream events", "error", err)
+		out.flushAndStopBuffering()
+		panic(http.ErrAbortHandler) // break the stream, so that the client does not take the answer as complete
 	}
 }
 
@@ -128,36 +149,40 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 
 	var sources []*eventSource
-	for _, m := range a.pool.Members() {
-		if m.Status == gossip.StatusLeft {
-			continue
-		}
-		src := newEventSource(m.Name)
-		src.member = m
+	members, has := a.currentMembers(), callerOf(r).Rights()
+	for _, m := range members {
+		src := newEventSource(m, q.selection, has, eventPageBytes(len(members)))
 		sources = append(sources, src)
 		reading.Go(func() { src.read(ctx, a.connections.ClientForMember(m), r.URL.Query()) })
 	}
 	answers := map[string]bool{}
 	for _, src := range sources {
-		if answers[src.host] = <-src.open; !answers[src.host] {
-			w.Header().Add(wire.HeaderMissing, src.host)
+		host := src.member.Name
+		if answers[host] = <-src.open; !answers[host] {
+			w.Header().Add(wire.HeaderMissing, host)
 		}
 	}
 
 	if a.shouldReadStream(w.Header().Get(wire.HeaderMissing) != "") {
-		src := newEventSource("")
+		src := newEventSource(gossip.Member{}, q.selection, has, 0)
 		sources = append(sources, src)
-		reading.Go(func() { src.readStream(ctx, a, q, answers) })
+		reading.Go(func() { src.readStream(ctx, a, q.since, answers) })
 	}
 
-	out, has := newLineWriter(w), callerOf(r).Rights()
-	if mergeEvents(sources, func(e events.Event) bool { return !rights.MaySeeEvent(has, e) || out.putJSON(e) }) {
+	out := newLineWriter(w)
+	out.replay = true
+	if mergeEvents(sources, out.put) && out.flushAndStopBuffering() {
 		for _, src := range sources {
 			if src.broken {
-				w.Header().Add(http.TrailerPrefix+wire.HeaderMissing, src.host)
+				w.Header().Add(http.TrailerPrefix+wire.HeaderMissing, src.member.Name)
 			}
 		}
 	}
+}
+
+// currentMembers returns the hosts that have not left the mesh.
+func (a *eventsAPI) currentMembers() []gossip.Member {
+	return slices.DeleteFunc(slices.Clone(a.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft })
 }
 
 // gossipJoinTimeout is how long a request for past events waits for a newly started agent to find the other hosts again.
@@ -181,88 +206,6 @@ func (a *eventsAPI) awaitGossipMembers(ctx context.Context) []string {
 			return missing
 		}
 	}
-}
-
-// sourceOpenTimeout is how long a host may take to begin sending its past events.
-const sourceOpenTimeout = 15 * time.Second
-
-// eventSource delivers the past events of one host for merging. It buffers few events, so the client sets the pace.
-type eventSource struct {
-	host   string
-	member gossip.Member
-	open   chan bool // gets one value: true if the host has begun to answer, false if it failed
-	events chan events.Event
-	broken bool // the stream was cut short; valid only once the channel above is closed
-}
-
-func newEventSource(host string) *eventSource {
-	return &eventSource{host: host, open: make(chan bool, 1), events: make(chan events.Event, 16)}
-}
-
-// read streams a host's stored events into src.events, and closes that channel when they end or ctx is cancelled.
-func (src *eventSource) read(ctx context.Context, client *wire.Client, q url.Values) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	late := time.AfterFunc(sourceOpenTimeout, cancel)
-	opened := false
-	err := client.StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
-		if !opened {
-			opened = late.Stop()
-			src.open <- opened
-		}
-	}, func(line []byte) bool {
-		e, err := events.Parse(line)
-		if err != nil || !rights.MemberMaySendEvent(src.member, e) {
-			return true
-		}
-		select {
-		case src.events <- e:
-			return true
-		case <-ctx.Done():
-			return false
-		}
-	})
-
-	if src.broken = opened && err != nil; !opened {
-		select {
-		case src.open <- false:
-		default: // the header callback above ran after the timeout, and has already reported the failure
-		}
-	}
-	close(src.events)
-}
-
-// mergeEvents passes the events of all sources to yield, earliest first, until all have ended
-// or yield returns false.
-func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
-	type head struct {
-		events.Event
-		from *eventSource
-	}
-	var heads []head
-	for _, src := range sources {
-		if e, ok := <-src.events; ok {
-			heads = append(heads, head{e, src})
-		}
-	}
-
-	for len(heads) > 0 {
-		first := 0
-		for i, h := range heads {
-			if h.Time.Before(heads[first].Time) {
-				first = i
-			}
-		}
-		if !yield(heads[first].Event) {
-			return false
-		}
-		if e, ok := <-heads[first].from.events; ok {
-			heads[first].Event = e
-		} else {
-			heads = slices.Delete(heads, first, first+1)
-		}
-	}
-	return true
 }
 
 // followEvents streams the new events of every host, also of hosts that join later, until the client disconnects.
@@ -298,7 +241,7 @@ func (a *eventsAPI) followEvents(ctx context.Context, caller rights.Caller, quer
 			}
 			followed[m.Name] = id
 			q := q // q is reset below
-			wg.Go(func() { a.followHost(ctx, m, q, sinceAsked, yield) })
+			wg.Go(func() { a.followHost(ctx, m, asked.selection, q, sinceAsked, yield) })
 		}
 		q = nil
 		select {
@@ -311,8 +254,10 @@ func (a *eventsAPI) followEvents(ctx context.Context, caller rights.Caller, quer
 
 // followHost streams one host's events to yield until the host leaves the mesh. After an interruption it reconnects and
 // resumes at the last sequence number. If it has neither such a position nor an initial query, it calls catchUpQuery to
-// build one.
-func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, catchUpQuery func() url.Values, yield func(line []byte) bool) {
+// build one. Each request asks for one page, which bounds the bytes that wait for a slow client.
+func (a *eventsAPI) followHost(
+	ctx context.Context, host gossip.Member, selection eventlog.Selection, q url.Values, catchUpQuery func() url.Values, yield func(line []byte) bool,
+) {
 	var retry sleep.Backoff
 	for ctx.Err() == nil {
 		m, known := gossip.Find(a.pool.Members(), host.Name)
@@ -322,17 +267,21 @@ func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 		if q == nil {
 			q = catchUpQuery()
 		}
+		pageBytes, received := eventPageBytes(len(a.pool.Members())), 0
+		q = queryWith(q, "max_bytes", strconv.Itoa(pageBytes))
 		err := a.connections.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 			if seq := h.Get(wire.HeaderSeq); seq != "" {
 				q = queryWith(q, "after", seq)
 			}
 		}, func(line []byte) bool {
 			retry.Reset()
+			received += len(line)
 			e, err := events.Parse(line)
-			if err == nil {
-				q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
+			if err != nil {
+				return true // the partial line that a broken connection leaves
 			}
-			return !rights.MemberMaySendEvent(m, e) || yield(slices.Clone(line))
+			q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
+			return !selection.Match(e) || !rights.MemberMaySendEvent(m, e) || yield(slices.Clone(line))
 		})
 		if err != nil && ctx.Err() == nil {
 			a.log.Debug("follow events", "host", host.Name, "error", err)
@@ -340,7 +289,9 @@ func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 		if !q.Has("after") {
 			q = nil
 		}
-		retry.Wait(ctx)
+		if err != nil || received < pageBytes {
+			retry.Wait(ctx)
+		}
 	}
 }
 

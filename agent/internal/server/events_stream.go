@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 )
 
 // removedHostsTimeout limits how long "ganglion why" searches the event stream if all current hosts answer. It is short,
@@ -22,51 +20,46 @@ func (a *eventsAPI) shouldReadStream(someHostUnreachable bool) bool {
 
 // readStream reads past events from JetStream. It skips the events of reachable hosts, because those are fetched from the
 // hosts directly.
-func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQuery, reachable map[string]bool) {
-	defer close(src.events)
+func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, since time.Time, reachable map[string]bool) {
+	defer close(src.pages)
 	seen := map[string]bool{}
-	err := s.stream.Read(ctx, q.filter, q.since, func(host string) bool { return reachable[host] }, func(e events.Event) bool {
-		if seen[e.Source+e.ID] {
+	err := s.stream.Read(ctx, src.selection.Filter, since, func(host string) bool { return reachable[host] }, func(e events.Event) bool {
+		lines := src.appendIfWanted(nil, e, nil)
+		if lines == nil || seen[e.Source+e.ID] {
 			return true
 		}
 		seen[e.Source+e.ID] = true
-		select {
-		case src.events <- e:
-			return true
-		case <-ctx.Done():
-			return false
-		}
+		return src.send(ctx, lines)
 	})
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("read the events of absent hosts", "error", err)
 	}
 }
 
-// streamQueryFunc returns a function that searches JetStream for events of unreachable hosts, on behalf of the "ganglion
-// why" command. All its calls share one time limit. After an error, or once the time is used up, it does nothing.
-func (a *eventsAPI) streamQueryFunc(ctx context.Context, q *eventlog.Inquiry, missing map[string]bool) func(url.Values) {
-	var used time.Duration
-	return func(ask url.Values) {
-		left := hostSearchTimeout - used
-		if len(missing) == 0 {
-			left = removedHostsTimeout - used
-		}
-		if left <= 0 || !a.shouldReadStream(len(missing) > 0) {
-			return
-		}
+// queryStream searches JetStream for the events of unreachable hosts. All its calls share one time limit. After an error, or
+// once the time is used up, it does nothing.
+func (s *causeSearch) queryStream(ctx context.Context, query url.Values) {
+	left := hostSearchTimeout - s.streamTime
+	if len(s.missing) == 0 {
+		left = removedHostsTimeout - s.streamTime
+	}
+	if left <= 0 || !s.api.shouldReadStream(len(s.missing) > 0) {
+		return
+	}
 
-		answers := map[string]bool{}
-		for _, m := range a.pool.Members() {
-			answers[m.Name] = m.Status != gossip.StatusLeft && !missing[m.Name]
-		}
+	answers := map[string]bool{}
+	for _, m := range s.api.currentMembers() {
+		answers[m.Name] = !s.missing[m.Name]
+	}
 
-		began := time.Now()
-		ctx, cancel := context.WithTimeout(ctx, left)
-		defer cancel()
-		err := a.stream.Inquire(ctx, q, ask["about"], ask["id"], func(host string) bool { return answers[host] })
-		if used += time.Since(began); err != nil {
-			used = hostSearchTimeout
-			a.log.Warn("read the events of absent hosts", "error", err)
-		}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, left)
+	defer cancel()
+	err := s.api.stream.Inquire(ctx, s.inquiry, query["about"], query["id"], func(host string) bool { return answers[host] })
+	s.streamTime += time.Since(began)
+	s.truncated = s.truncated || ctx.Err() != nil
+	if err != nil {
+		s.streamTime = hostSearchTimeout
+		s.api.log.Warn("read the events of absent hosts", "error", err)
 	}
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/url"
@@ -15,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
+	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 )
 
@@ -49,38 +51,61 @@ func (a *eventsAPI) getEventCauseChain(ctx context.Context, _ *control.Control, 
 		about = []string{eventlog.AppSubject(name, strconv.Itoa(*n))}
 	}
 
-	q := eventlog.NewInquiry(about...)
-	missing := map[string]bool{}
+	s := causeSearch{api: a, inquiry: eventlog.NewInquiry(about...), missing: map[string]bool{}, received: map[string]events.Event{}}
 	for _, host := range a.awaitGossipMembers(ctx) {
-		missing[host] = true
+		s.missing[host] = true
 	}
-	askStream := a.streamQueryFunc(ctx, q, missing)
-	inquire := func(ask url.Values) {
-		a.queryHosts(ctx, q, ask, missing)
-		askStream(ask)
-	}
-
-	// Fetch the last events of the subject, and then follow their causes backwards.
-	inquire(url.Values{"about": about})
-	for range maxWhyDepth {
-		if hosts := q.Hosts(); len(hosts) > 0 {
-			inquire(url.Values{"about": hosts[:min(len(hosts), maxWhyAsked)]})
-		}
-		ids := q.Lacks()
-		if len(ids) == 0 {
-			break
-		}
-		for some := range slices.Chunk(ids, maxWhyAsked) {
-			inquire(url.Values{"id": some})
-		}
-	}
-	return api.Why{Events: caller.VisibleCauses(q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
+	s.run(ctx, about)
+	return api.Why{
+		Events: caller.VisibleCauses(s.inquiry.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(s.missing))...), Truncated: s.truncated,
+	}, nil
 }
 
-// queryHosts runs an event search on all hosts in parallel, and adds the results to q. It skips the hosts in the set
-// unreachable, and adds any host that fails to that set.
-func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query url.Values, unreachable map[string]bool) {
-	members := slices.DeleteFunc(slices.Clone(a.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || unreachable[m.Name] })
+// causeSearch runs one inquiry across the mesh.
+type causeSearch struct {
+	api        *eventsAPI
+	inquiry    *eventlog.Inquiry
+	missing    map[string]bool         // hosts that could not be asked
+	received   map[string]events.Event // by id: all that hosts have sent, including causes that were not asked for yet
+	streamTime time.Duration           // spent on the JetStream stream
+	truncated  bool
+}
+
+// run fetches the last events about the subjects, and then follows their causes backwards.
+func (s *causeSearch) run(ctx context.Context, about []string) {
+	ask := func(query url.Values) {
+		s.queryHosts(ctx, query)
+		s.queryStream(ctx, query)
+	}
+
+	ask(url.Values{"about": about})
+	for depth := range maxWhyDepth {
+		for some := range slices.Chunk(s.inquiry.Hosts(), maxWhyAsked) {
+			ask(url.Values{"about": some})
+		}
+		ids := s.inquiry.Lacks()
+		if len(ids) == 0 {
+			return
+		}
+
+		var unknown []string
+		for _, id := range ids {
+			if e, ok := s.received[id]; ok {
+				s.inquiry.Hear(e)
+			} else {
+				unknown = append(unknown, id)
+			}
+		}
+		for some := range slices.Chunk(unknown, maxWhyAsked) {
+			ask(url.Values{"id": some, "causes": {strconv.Itoa(maxWhyDepth - 1 - depth)}})
+		}
+	}
+	s.truncated = s.truncated || len(s.inquiry.Lacks()) > 0
+}
+
+// queryHosts runs an event search on all hosts in parallel. It skips the missing hosts, and adds any host that fails to them.
+func (s *causeSearch) queryHosts(ctx context.Context, query url.Values) {
+	members := slices.DeleteFunc(s.api.currentMembers(), func(m gossip.Member) bool { return s.missing[m.Name] })
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	for _, m := range members {
@@ -92,15 +117,16 @@ func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query u
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			var heard []events.Event
-			err := a.connections.ClientForMember(m).Get(ctx, "/v1/local/why", query, &heard)
+			err := s.api.connections.ClientForMember(m).Get(ctx, "/v1/local/why", query, &heard)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				unreachable[m.Name] = true
+				s.missing[m.Name] = true
 			}
 			for _, e := range heard {
 				if rights.MemberMaySendEvent(m, e) {
-					q.Hear(e)
+					s.inquiry.Hear(e)
+					s.received[e.ID] = e
 				}
 			}
 		})
@@ -109,15 +135,36 @@ func (a *eventsAPI) queryHosts(ctx context.Context, q *eventlog.Inquiry, query u
 }
 
 // getLocalEventSearch returns this host's last events about the subjects in ?about=, and the events with the ids in ?id=.
+// ?causes=N adds their causes on this host, N levels deep. That saves the caller a request for each restart of a crash loop.
 func (a *eventsAPI) getLocalEventSearch(_ context.Context, _ *control.Control, _ rights.Caller, in control.Input) (any, error) {
 	ask := in.Query
 	if n := len(ask["about"]) + len(ask["id"]); n == 0 || n > maxWhyAsked {
 		return nil, api.Errorf(api.CodeInvalid, "why: %d subjects and ids: want 1 to %d", n, maxWhyAsked)
 	}
+	levels, err := strconv.Atoi(cmp.Or(ask.Get("causes"), "0"))
+	if err != nil || levels < 0 || levels > maxWhyDepth {
+		return nil, api.Errorf(api.CodeInvalid, "why: causes %q: want 0 to %d", clip.Text(ask.Get("causes")), maxWhyDepth)
+	}
+
 	q := eventlog.NewInquiry(ask["about"]...)
 	q.Ask(ask["id"]...)
 	if err := q.Of(a.recorder); err != nil {
 		return nil, err
+	}
+	// The caller asks again for the causes that an answer lacks, so the size of one answer may be bounded.
+	for ; levels > 0 && len(q.Heard()) < maxWhyAsked; levels-- {
+		ids := q.Lacks()
+		if len(ids) == 0 {
+			break
+		}
+		causes := eventlog.NewInquiry()
+		causes.Ask(ids...)
+		if err := causes.Of(a.recorder); err != nil {
+			return nil, err
+		}
+		for _, e := range causes.Heard() {
+			q.Hear(e)
+		}
 	}
 	return q.Heard(), nil
 }

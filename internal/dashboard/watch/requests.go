@@ -38,10 +38,15 @@ func simulateHostLoss(ctx context.Context, mesh *client.Client, apps []topology.
 	return overview.DescribeHostLoss(apps, hosts, p, time.Now()), nil
 }
 
-// DescribeStatus reads the current state and describes an app, a copy or a host in sentences. causes are the events that led to that
-// state. It returns nil if the state cannot be read.
-func DescribeStatus(ctx context.Context, mesh *client.Client, target string, causes []events.Event) []string {
-	in := overview.Input{History: overview.NewHistory()}
+// StatusDescriber describes apps, copies and hosts from one reading of the mesh's state.
+type StatusDescriber struct {
+	mesh *client.Client
+	in   *overview.Input // nil if the state could not be read
+}
+
+// NewStatusDescriber reads the current state.
+func NewStatusDescriber(ctx context.Context, mesh *client.Client) StatusDescriber {
+	in := overview.Input{}
 	leaderCtx, cancel := context.WithTimeout(ctx, slowReadAfter)
 	defer cancel()
 	var err error
@@ -58,13 +63,24 @@ func DescribeStatus(ctx context.Context, mesh *client.Client, target string, cau
 		in.Hosts, err = mesh.Local().Hosts(ctx)
 	}
 	if err != nil {
+		return StatusDescriber{}
+	}
+	return StatusDescriber{mesh, &in}
+}
+
+// Describe describes an app, a copy or a host in sentences. causes are the events that led to its state. It returns nil if
+// the state could not be read.
+func (d StatusDescriber) Describe(ctx context.Context, target string, causes []events.Event) []string {
+	if d.in == nil {
 		return nil
 	}
+	in := *d.in
+	in.History = overview.NewHistory()
 
 	// The events passed in say nothing about healthy copies. Fetch those of the last restarted copy too, so that its restart
 	// can be explained.
 	if id := lastRestartedCopy(in.Apps, target); id != "" {
-		more, _ := mesh.Why(ctx, id)
+		more, _ := d.mesh.Why(ctx, id)
 		causes = slices.Concat(causes, more.Events)
 	}
 	for _, e := range slices.SortedStableFunc(slices.Values(causes), func(a, b events.Event) int { return a.Time.Compare(b.Time) }) {

@@ -52,8 +52,25 @@ func CompileFilter(pattern string) (Filter, error) {
 }
 
 // Match reports whether the filter selects the event.
-func (f Filter) Match(e events.Event) bool {
-	return len(f.tokens) == 0 || MatchTokens(f.tokens, strings.Split(RelativeSubject(e), "."))
+func (f Filter) Match(e events.Event) bool { return f.MatchKind(e.Subject, e.Kind()) }
+
+// MatchKind reports whether the filter selects the events with a subject such as "app/web/2" and a kind such as "app.started".
+func (f Filter) MatchKind(subject, kind string) bool {
+	if len(f.tokens) == 0 {
+		return true
+	}
+
+	// Hosts call this for each stored record, so it builds no list of tokens.
+	pattern := f.tokens
+	for more := true; more; pattern = pattern[1:] {
+		var token string
+		token, subject, more = strings.Cut(subject, "/")
+		if len(pattern) == 1 || pattern[0] != "*" && pattern[0] != token {
+			return pattern[0] == ">"
+		}
+	}
+	_, what, _ := strings.Cut(kind, ".")
+	return MatchTokens(pattern, []string{what})
 }
 
 // String is the pattern; empty selects everything.

@@ -54,7 +54,8 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return apps == nil || slices.Contains(apps, appOfEvent(e)) })
+		query.Apps = apps
+		return streamEvents(cmd.Context(), c, query, f)
 	}
 	return cmd
 }
@@ -75,8 +76,8 @@ func eventQuery(follow bool, since moment, args []string) (client.EventOptions, 
 	return query, nil
 }
 
-// streamEvents prints the events of a query for which include returns true.
-func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *outputFormat, include func(client.Event) bool) error {
+// streamEvents prints the events of a query.
+func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *outputFormat) error {
 	var missing []string
 	hasEvents := map[string]bool{}
 	query.Missing = func(hosts []string) { missing = append(missing, hosts...) }
@@ -87,7 +88,7 @@ func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *out
 		if ctx.Err() != nil {
 			break // the user interrupted
 		}
-		if err == nil && include(e) {
+		if err == nil {
 			hasEvents[e.Host()] = true
 			err = printEvent(c, e, f, shown)
 		}
@@ -111,23 +112,6 @@ func printMissingHosts(c *cli, hosts []string, hasEvents map[string]bool) {
 	if some := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return !hasEvents[h] }); len(some) > 0 {
 		fmt.Fprintf(c.errs, "the latest events of %s may be missing: they could not be asked\n", strings.Join(some, ", "))
 	}
-}
-
-// appOfEvent returns the app that an event is about, or "".
-func appOfEvent(e client.Event) string {
-	area, rest, _ := strings.Cut(e.Subject, "/")
-	if name, _, _ := strings.Cut(rest, "/"); area == "app" || area == "rollout" || area == "intent" {
-		return name
-	}
-	return appNameInEventData(e)
-}
-
-// appNameInEventData returns the app named in an event's payload, or "". For an event from a self-healing rule, that is the
-// app whose spec contains the rule.
-func appNameInEventData(e client.Event) string {
-	var data struct{ App string }
-	_ = json.Unmarshal(e.Data, &data) // invalid data has no app
-	return data.App
 }
 
 // printEvent prints one event. Text output skips duplicates. JSON output keeps them, so that no sequence number is

@@ -100,7 +100,7 @@ func printPublishedPorts(c *cli, list []topology.AppStatus, v troubles.Verdict) 
 	}
 }
 
-// explainProjectStatus explains the apps of a project that are not steady.
+// explainProjectStatus explains the apps of a project that are not steady, or were rolled back.
 func explainProjectStatus(ctx context.Context, c *cli, project string, f *outputFormat) error {
 	if f.isJSON() {
 		return usagef("why %s -o json: name one app of the project, as in %[1]s/SERVICE", project)
@@ -111,13 +111,15 @@ func explainProjectStatus(ctx context.Context, c *cli, project string, f *output
 	}
 
 	var steady []string
+	status := describeStatusOnce(ctx, c)
 	verdict, _ := c.assessHealth(ctx, all)
 	for _, st := range appsInProject(all, project) {
-		if st.State == topology.AppSteady && verdict.WorstSeverityOfApp(st) == troubles.Well {
+		rolledBack := st.Rollout.Outcome == topology.OutcomeRolledBack && !st.Rollout.Dismissed // steady, but on its former version
+		if st.State == topology.AppSteady && verdict.WorstSeverityOfApp(st) == troubles.Well && !rolledBack {
 			steady = append(steady, st.App)
 			continue
 		}
-		if err := printWhy(ctx, c, target{app: st.App}, f); err != nil {
+		if err := printWhy(ctx, c, target{app: st.App}, f, status); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.out)

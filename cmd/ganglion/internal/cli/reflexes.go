@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/admit"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog/subjects"
@@ -296,7 +295,10 @@ suppressed actions with their reasons, and incidents that have ended.`,
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appNameInEventData(e) == app })
+		if app != "" {
+			query.Apps = []string{app}
+		}
+		return streamEvents(cmd.Context(), c, query, f)
 	}
 	return cmd
 }

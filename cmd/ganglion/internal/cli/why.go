@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -44,7 +45,7 @@ and among those the most recent first.`,
 		if s.project != "" {
 			return explainProjectStatus(cmd.Context(), c, s.project, f)
 		}
-		return printWhy(cmd.Context(), c, s.target, f)
+		return printWhy(cmd.Context(), c, s.target, f, describeStatusOnce(cmd.Context(), c))
 	}
 	return cmd
 }
@@ -57,7 +58,12 @@ func isHost(ctx context.Context, c *cli, name string) bool {
 	return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == name })
 }
 
-func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
+// describeStatusOnce returns a function that reads the mesh's state at its first call.
+func describeStatusOnce(ctx context.Context, c *cli) func() watch.StatusDescriber {
+	return sync.OnceValue(func() watch.StatusDescriber { return watch.NewStatusDescriber(ctx, c.mesh()) })
+}
+
+func printWhy(ctx context.Context, c *cli, t target, f *outputFormat, status func() watch.StatusDescriber) error {
 	answer, err := c.mesh().Why(ctx, t.String())
 	if err != nil {
 		return err
@@ -65,7 +71,7 @@ func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
 
 	var verdict []string
 	if !f.isJSON() {
-		verdict = watch.DescribeStatus(ctx, c.mesh(), t.String(), answer.Events)
+		verdict = status().Describe(ctx, t.String(), answer.Events)
 	}
 	if len(verdict) > 0 {
 		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")
@@ -76,6 +82,9 @@ func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
 		hasEvents[e.Host()] = true
 	}
 	printMissingHosts(c, answer.Missing, hasEvents)
+	if answer.Truncated {
+		fmt.Fprintf(c.errs, "earlier causes are left out: the search has reached its limit (ganglion events)\n")
+	}
 	if len(answer.Events)+len(verdict) == 0 {
 		return api.Errorf(api.CodeNotFound, "why %s: no event of an app, a copy or a host of this name is on record (ganglion status, ganglion hosts)", t)
 	}
