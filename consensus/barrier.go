@@ -9,11 +9,15 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
-	// barrierWindow is how long the first caller of Barrier waits so that other callers can share its log entry.
+	// barrierWindow is how long a round waits for more callers, if it writes a log entry or the leader is busy.
 	barrierWindow = 3 * time.Millisecond
+	// barrierBurst is how many rounds of reads an idle leader starts without a wait. It covers the reads of one command.
+	barrierBurst = 8
 	// barrierTimeout limits one barrier round, even if its callers have longer deadlines.
 	barrierTimeout = 10 * time.Second
 )
@@ -60,6 +64,12 @@ func (b *barrierBatcher) joinNextRound(needsEntry bool) *barrierRound {
 	return b.next
 }
 
+func (b *barrierBatcher) nextRoundNeedsEntry() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.next.needsEntry
+}
+
 func (b *barrierBatcher) takeNextRound() *barrierRound {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -95,8 +105,7 @@ func (n *Node) awaitBarrierRound(ctx context.Context, needsEntry bool) error {
 
 // serveBarriers runs the barrier rounds one after another, until ctx ends.
 func (n *Node) serveBarriers(ctx context.Context) {
-	window := time.NewTimer(barrierWindow)
-	defer window.Stop()
+	var due time.Time // the earliest start of the next round
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,10 +114,13 @@ func (n *Node) serveBarriers(ctx context.Context) {
 		case <-n.barrier.roundPending:
 		}
 
-		window.Reset(barrierWindow)
-		select {
-		case <-ctx.Done():
-		case <-window.C:
+		wait := max(time.Until(due), -(barrierBurst-1)*barrierWindow)
+		if _, caughtUp := n.isCaughtUp(); !caughtUp || n.barrier.nextRoundNeedsEntry() {
+			wait = barrierWindow // a write to the disk is worth the wait for more callers
+		}
+		due = time.Now().Add(wait + barrierWindow)
+		if wait > 0 {
+			sleep.For(ctx, wait)
 		}
 		r := n.barrier.takeNextRound()
 		r.err = n.runBarrierRound(ctx, r.needsEntry)

@@ -42,6 +42,31 @@ func TestReadsAddNoRaftLogEntries(t *testing.T) {
 	}
 }
 
+func TestIdleLeaderReadsAtOnceAndBusyLeaderPacesItsRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newRig(t).mesh(1)
+		read := func(times int) time.Duration {
+			begun := time.Now()
+			for range times {
+				if err := leader.node.ReadBarrier(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return time.Since(begun)
+		}
+		read(1)
+		for range 2 {
+			time.Sleep(time.Second)
+			if took := read(barrierBurst); took != 0 {
+				t.Errorf("the first reads of an idle leader took %s", took)
+			}
+			if took := read(100); took != 100*barrierWindow {
+				t.Errorf("100 more reads took %s, want %s", took, 100*barrierWindow)
+			}
+		}
+	})
+}
+
 // lateTransport holds back the answers to appends, as the kernel does for a paused process.
 type lateTransport struct {
 	*consensustest.Transport

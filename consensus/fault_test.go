@@ -45,6 +45,7 @@ func TestLeaderWithAHungDiskStepsDown(t *testing.T) {
 			if err := within(t, time.Second, old.ReadBarrier); !errors.Is(err, ErrStopped) {
 				t.Errorf("a read on the one that gave up: %v", err)
 			}
+			time.Sleep(heartbeatInterval) // Run has not joined Raft, whose delayed heartbeats must end within the bubble
 		})
 	}
 }
