@@ -80,8 +80,10 @@ func (ed *appEditor) checkUnchanged(expect map[string]uint64) *topology.Rejected
 			if strings.Contains(name, "/") {
 				kind = ""
 			}
-			return reject(topology.RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again",
+			r := reject(topology.RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again",
 				kind, name, modified, want)
+			r.Overtaken = kind + name
+			return r
 		}
 	}
 	return nil

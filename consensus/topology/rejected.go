@@ -18,6 +18,8 @@ type Rejected struct {
 	Why  string     `json:"why"`
 	// Missing is "app" or "host" if the command names one that does not exist.
 	Missing string `json:"-"`
+	// Overtaken names the declaration, such as "app web", that has changed since the writer read it.
+	Overtaken string `json:"-"`
 }
 
 func (r *Rejected) Error() string { return r.Why }

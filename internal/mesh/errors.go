@@ -39,6 +39,9 @@ func APIError(err error) error {
 // Rejection returns the API error for a command that the state machine rejected.
 func Rejection(r *topology.Rejected) error {
 	e := &api.Error{Code: api.CodeRejected, Message: r.Why, Missing: r.Missing}
+	if r.Overtaken != "" { // the state machine names log indexes, which users never see
+		e.Message = "apply " + r.Overtaken + ": it was changed by another apply or command meanwhile; nothing was applied; check that change, and try again"
+	}
 	switch r.Kind {
 	case topology.RejectUnknown:
 		e.Code = api.CodeNotFound
