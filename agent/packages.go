@@ -161,9 +161,9 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 	var all []state.Package
 	st := node.State()
 	mirrored := map[state.Package]bool{} // packages of mirrored apps; every voter stores them, as any may be the last survivor
-	for _, app := range st.Apps() {
+	for app := range st.AppEntries() {
 		list := app.Packages()
-		if all = append(all, list...); hasMirror(st, app) {
+		if all = append(all, list...); len(list) > 0 && hasMirror(st, app.Spec.Name) {
 			for _, p := range list {
 				mirrored[p] = true
 			}
@@ -187,6 +187,9 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 		}
 	}
 
+	if len(all) == 0 {
+		return
+	}
 	earlier := map[artifact.Digest]bool{}
 	for _, p := range state.RollbackOnlyPackages(st, state.Observations{}) {
 		earlier[artifact.Digest(p.Digest)] = true
@@ -211,9 +214,9 @@ func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
 }
 
 // hasMirror reports whether an app, or a member of its group, has a mirror.
-func hasMirror(state *state.State, app state.App) bool {
-	members := []string{app.Spec.Name}
-	if group := state.ColocationGroup(app.Spec.Name); group != nil {
+func hasMirror(state *state.State, app string) bool {
+	members := []string{app}
+	if group := state.ColocationGroup(app); group != nil {
 		members = group.Apps
 	}
 	return slices.ContainsFunc(members, func(name string) bool {

@@ -22,7 +22,18 @@ func (c Command) FitsInBatch() bool {
 		return false
 	}
 	return c.SetRunning != nil || c.RestartApp != nil || c.Rollback != nil || c.DeleteApp != nil || c.Dismiss != nil || c.Backup != nil ||
-		c.Release != nil || c.PutSecret != nil && len(c.PutSecret.Apps) == 0
+		c.Release != nil || c.PutSecret != nil && len(c.PutSecret.Apps) == 0 || c.OnlyRecordsRollout()
+}
+
+// OnlyRecordsRollout reports whether c records the progress of a rollout, and changes neither the app's version nor its
+// copies. A Batch may hold such a command from WriterLevel on.
+func (c Command) OnlyRecordsRollout() bool {
+	r := c.SetRollout
+	return r != nil && !r.Flip && !r.Revert && !r.UndoRevert
+}
+
+func (b Batch) recordsRollouts() bool {
+	return slices.ContainsFunc(b.Commands, Command.OnlyRecordsRollout)
 }
 
 // steps returns the commands that c applies: those of its batch, or c itself.
@@ -45,6 +56,9 @@ func (c Command) steps() ([]Command, *topology.Rejected) {
 
 // withComputedFields fills in each command of a batch from the state that the commands before it leave.
 func (b Batch) withComputedFields(s *State) Batch {
+	if !slices.ContainsFunc(b.Commands, func(c Command) bool { return !c.OnlyRecordsRollout() }) {
+		return b // these commands have no computed fields
+	}
 	b.Commands = slices.Clone(b.Commands)
 	for i, c := range b.Commands {
 		b.Commands[i] = s.FillInComputedFields(c)

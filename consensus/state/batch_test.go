@@ -84,3 +84,32 @@ func TestBatchedCommandIsComputedFromTheStateAfterEarlierCommands(t *testing.T) 
 		t.Errorf("version %s has %+v", db.Version, db.Spec.Secrets)
 	}
 }
+
+func TestRolloutsInABatchNeedWriterLevelAndSettleTheirRelease(t *testing.T) {
+	for _, c := range []struct {
+		outcomeOfDB Outcome
+		want        ReleaseOutcome
+	}{{OutcomeDone, ReleaseUnderWay}, {OutcomeHeld, ReleaseFailed}} {
+		w := newWorld(t)
+		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: WriterLevel}})
+		apps := []intent.App{NewApp("cache", 0), NewApp("db", 0), NewApp("web", 0)}
+		w.Must(Command{PutIntents: &PutIntents{Set: "shop", Intents: intent.Intents{Apps: apps}, Release: &BeginRelease{Project: "shop"}}})
+		end := func(app string, outcome Outcome) Command {
+			r := w.App(app).Rollout
+			r.Outcome = outcome
+			return Command{SetRollout: &SetRollout{App: app, Rollout: r}}
+		}
+
+		batch := batchOf(end("cache", OutcomeDone), end("db", c.outcomeOfDB))
+		if ThisRelease().CheckCommand(batch, MinLevel) == nil || ThisRelease().CheckCommand(batchOf(stopCommand("db")), MinLevel) != nil {
+			t.Error("want only a batch with rollouts refused at the floor")
+		}
+		if w.Must(batch); w.State.Project("shop").Latest().Outcome != c.want {
+			t.Errorf("db is %s: the release is %+v, want %s", c.outcomeOfDB, w.State.Project("shop").Latest(), c.want)
+		}
+		if w.Must(batchOf(end("web", OutcomeDone), end("db", OutcomeDone))); w.State.Project("shop").Latest().Outcome != ReleaseDone {
+			t.Errorf("all apps are done: the release is %+v", w.State.Project("shop").Latest())
+		}
+		w.Refuse(RejectInvalid, batchOf(Command{SetRollout: &SetRollout{App: "db", Rollout: w.App("db").Rollout, Flip: true}}))
+	}
+}

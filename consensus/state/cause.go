@@ -103,7 +103,7 @@ func (eb *eventBuilder) storeCausingEventRefs() {
 }
 
 func (eb *eventBuilder) setLatestAppEvent(name string, eventRef Ref) {
-	if e, ok := eb.state.apps.Get([]byte(name)); ok {
+	if e, ok := eb.state.apps.Get([]byte(name)); ok && e.Told != eventRef { // each command of a batch sees the earlier events again
 		next := e.App
 		next.Told = eventRef
 		eb.state.apps = insert(eb.state.apps, name, newAppEntry(next, e))

@@ -88,6 +88,7 @@ var features = []Feature{
 	{Level: WriterLevel, Name: "the releases of a project", Fields: []string{
 		"state.Command.Release", "state.PutIntents.Release", "state.OutboxEvent.Release", "state.Restore.Projects", "state.stateSnapshot.Projects",
 	}},
+	{Level: WriterLevel, Name: "the progress of several rollouts in one log entry", form: formOf(Batch.recordsRollouts)},
 	{Level: WriterLevel, Fields: []string{"state.App.KeptOpen"}},
 	{Level: WriterLevel, Fields: []string{"topology.Rollout.Guarded", "state.SetRollout.UndoRevert", "state.Home.FoundOlder"}},
 }

@@ -56,7 +56,9 @@ func (ed releaseEditor) update(c Command) *topology.Rejected {
 	}
 	if r == nil && ed.state.projects.Len() > 0 {
 		for _, name := range ed.changedProjects() {
-			ed.settle(name)
+			if c.SetRollout == nil || !ed.state.staysUnsettled(ed.state.Project(name).Latest(), c.SetRollout.App) {
+				ed.settle(name)
+			}
 		}
 	}
 	return r
@@ -238,6 +240,25 @@ func (ed releaseEditor) forgetOldestDeleted() {
 		oldest := slices.MinFunc(deleted, func(a, b *Project) int { return cmp.Compare(a.Deleted, b.Deleted) })
 		ed.state.projects = remove(ed.state.projects, oldest.Name)
 	}
+}
+
+// staysUnsettled reports whether a release keeps its outcome after a step in the rollout of one app. It stops at the first app
+// that the release waits for, so that the rollouts of a large project do not each judge all its apps.
+func (s *State) staysUnsettled(r StoredRelease, changedApp string) bool {
+	outcomeOfApp := func(name string) topology.ReleaseOutcome {
+		a, _ := s.App(name)
+		outcome, _ := a.outcomeIn(r, r.Apps[name].Version)
+		return outcome
+	}
+	if r.Outcome != topology.ReleaseUnderWay && r.Outcome != topology.ReleaseFailed || outcomeOfApp(changedApp) == topology.ReleaseFailed {
+		return false
+	}
+	for name := range r.Apps { // order does not matter
+		if outcomeOfApp(name) == topology.ReleaseUnderWay {
+			return true
+		}
+	}
+	return false
 }
 
 // outcomeOf judges the present release of a project by the state of its apps.

@@ -379,6 +379,10 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 		commands = append(commands, state.Command{SetNetwork: setNetwork})
 	}
 
+	if st.FeatureLevel() >= state.WriterLevel { // a batch alone is no reason to raise the level
+		commands = batchRolloutSteps(commands)
+	}
+
 	again, proposedAll := l.proposer.propose(commands, st.Revision(), func(cmd state.Command) (state.Result, error) {
 		if l.cfg.Freeze.FreezeState() != frozen {
 			return state.Result{}, errFreezeChanged

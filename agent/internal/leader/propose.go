@@ -34,6 +34,10 @@ func (p *proposer) propose(
 			p.log.Debug("propose", "error", err)
 			return leaderTick, false
 		case res.Err == nil:
+		case cmd.Batch != nil: // one rejected command must not block the others of its batch
+			if replanAfter, proposedAll = p.propose(cmd.Batch.Commands, revision, apply); !proposedAll {
+				return replanAfter, false
+			}
 		case !isPermanentRejection(res.Err) && p.outdatedAt != revision:
 			p.outdatedAt = revision
 			p.log.Debug("decision overtaken", "why", res.Err)
@@ -44,6 +48,26 @@ func (p *proposer) propose(
 		}
 	}
 	return leaderTick, true
+}
+
+// maxRolloutSteps is the most steps of rollouts in one log entry. A voter applies nothing else meanwhile.
+const maxRolloutSteps = 100
+
+// batchRolloutSteps joins consecutive commands that only record the progress of rollouts. Each log entry costs every voter
+// a write to its disk, and wakes loops that walk all apps.
+func batchRolloutSteps(cmds []state.Command) (batched []state.Command) {
+	for len(cmds) > 0 {
+		n := 0
+		for n < min(len(cmds), maxRolloutSteps) && cmds[n].OnlyRecordsRollout() {
+			n++
+		}
+		if n < 2 {
+			batched, cmds = append(batched, cmds[0]), cmds[1:]
+		} else {
+			batched, cmds = append(batched, state.Command{Batch: &state.Batch{Commands: cmds[:n]}}), cmds[n:]
+		}
+	}
+	return batched
 }
 
 // isPermanentRejection reports whether a command would be refused in any state.

@@ -1,7 +1,9 @@
 package leader
 
 import (
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
@@ -47,5 +49,37 @@ func TestRejectedCommandDoesNotBlockOthers(t *testing.T) {
 	}
 	if h, _ := st.Host("h1"); h.Drain != topology.DrainDraining || strings.Count(log.String(), "cannot be committed") != 3 {
 		t.Errorf("%+v; logged:\n%s", h, &log)
+	}
+}
+
+func TestRolloutStepsShareLogEntriesAndOneRejectionBlocksNoOther(t *testing.T) {
+	var cmds []state.Command
+	for i := range maxRolloutSteps + 5 {
+		cmds = append(cmds, state.Command{SetRollout: &state.SetRollout{App: fmt.Sprint(i), Revert: i == maxRolloutSteps+3}})
+	}
+	cmds = append(cmds, state.Command{SetDrain: &state.SetDrain{Host: "h1"}})
+
+	for _, c := range []struct {
+		invalidApp string
+		entries    int
+	}{{"", 5}, {fmt.Sprint(maxRolloutSteps + 1), 6}} {
+		var committed []state.Command
+		entries := 0
+		isInvalid := func(cmd state.Command) bool { return cmd.SetRollout != nil && cmd.SetRollout.App == c.invalidApp }
+		p := proposer{log: slog.New(slog.DiscardHandler)}
+		_, proposedAll := p.propose(batchRolloutSteps(cmds), 1, func(cmd state.Command) (state.Result, error) {
+			steps := []state.Command{cmd}
+			if cmd.Batch != nil {
+				steps = cmd.Batch.Commands
+			}
+			if slices.ContainsFunc(steps, isInvalid) {
+				return state.Result{Err: &topology.Rejected{Kind: topology.RejectInvalid, Why: "invalid"}}, nil
+			}
+			committed, entries = append(committed, steps...), entries+1
+			return state.Result{}, nil
+		})
+		if !proposedAll || entries != c.entries || !slices.Equal(committed, slices.DeleteFunc(slices.Clone(cmds), isInvalid)) {
+			t.Errorf("%+v: %d commands in %d entries; all proposed: %t", c, len(committed), entries, proposedAll)
+		}
 	}
 }
