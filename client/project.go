@@ -49,6 +49,12 @@ func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 	return get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
 }
 
+// SetsForName is Sets for resolving one name. If an app has that name, the answer may be limited to that app and the apps of
+// the project of the same name.
+func (l Local) SetsForName(ctx context.Context, name string) (api.Sets, error) {
+	return get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow, "name", name))
+}
+
 // checkProjectName validates Project.Name for declarations in HCL or Go.
 func (o LoadOptions) checkProjectName() error {
 	if err := syntax.CheckProject(o.Project.Name); err != nil {

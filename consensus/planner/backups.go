@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -14,25 +15,30 @@ func (v *meshView) dataLeftOutOfBackups() map[string][]string {
 		return nil
 	}
 
-	hasBackup, isDumped := map[string]bool{}, map[string]bool{}
-	for _, a := range v.apps {
-		b, saved := a.Spec.Backup()
-		hasBackup[a.Set] = hasBackup[a.Set] || saved
-		if b.Dump == nil {
-			continue
-		}
-		for _, ref := range a.Spec.References() {
-			isDumped[ref.App] = true
-		}
-	}
-
 	byApp := map[string][]string{}
 	for _, a := range v.apps {
-		if a.Set != "" && hasBackup[a.Set] && !isDumped[a.Spec.Name] {
-			names := append(a.volumesWithoutBackup(), a.writtenHostDirs()...)
-			byApp[a.Spec.Name] = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(a.Spec.NoBackup, name) })
+		names := slices.DeleteFunc(append(a.volumesWithoutBackup(), a.writtenHostDirs()...), func(name string) bool {
+			return slices.Contains(a.Spec.NoBackup, name)
+		})
+		if a.Set != "" && len(names) > 0 {
+			byApp[a.Spec.Name] = names
 		}
 	}
+	if len(byApp) == 0 {
+		return nil
+	}
+
+	hasBackup := map[string]bool{}
+	for e := range v.state.EachAppWithBackup() {
+		hasBackup[e.Set] = true
+		if b, _ := e.Spec.Backup(); b.Dump == nil {
+			continue
+		}
+		for _, ref := range e.Spec.References() {
+			delete(byApp, ref.App) // the dump has its data
+		}
+	}
+	maps.DeleteFunc(byApp, func(name string, _ []string) bool { return !hasBackup[v.app(name).Set] })
 	return byApp
 }
 

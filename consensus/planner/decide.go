@@ -53,7 +53,10 @@ type planner struct {
 }
 
 func newPlanner(s *state.State, obs state.Observations) *planner {
-	view := newMeshView(s, obs)
+	return newPlannerFor(newMeshView(s, obs))
+}
+
+func newPlannerFor(view *meshView) *planner {
 	gate := newMassFailureGate(view)
 	sc, d := &scheduler{view, gate}, newDecisionBuilder(view, gate)
 	p := &planner{view: view, scheduler: sc, draft: d}
@@ -152,6 +155,9 @@ func (p *planner) decide() Decision {
 		}
 	}
 
+	if p.view.only != nil { // the remaining steps concern the whole mesh
+		return p.draft.out
+	}
 	p.moves.stopUnmovable()
 	p.addresses.plan()
 	p.draft.out.YieldsAddress = p.view.hostToReleaseIngressAddress()

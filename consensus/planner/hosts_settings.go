@@ -13,6 +13,22 @@ type SettingsDecision struct {
 	Waits map[string]string         // why each host that has yet to apply its changed settings is waiting
 }
 
+// hostsDueForSettings returns the hosts that have yet to get their changed settings.
+func hostsDueForSettings(s *state.State, obs state.Observations) (due []string) {
+	for h := range s.EachHost() {
+		o := obs.Hosts[h.Name]
+		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && state.HostSettingsOutdated(s, h) {
+			due = append(due, h.Name)
+		}
+	}
+	return due
+}
+
+// AreHostSettingsRollingOut reports whether PlanHostSettingsRollout has anything to decide. It reads no copies from obs.
+func AreHostSettingsRollingOut(s *state.State, obs state.Observations) bool {
+	return state.HostBeingConfigured(s) != "" || len(hostsDueForSettings(s, obs)) > 0
+}
+
 // PlanHostSettingsRollout decides which host applies its changed agent settings next. That restarts the agent, so hosts go one at a
 // time: first the followers, then the leader, then the workers. If a host does not come back, the rollout stops there, so
 // that bad settings cannot spread. Workers are not trusted, so a stuck worker blocks only other workers.
@@ -21,13 +37,7 @@ type SettingsDecision struct {
 // pending or being applied.
 func PlanHostSettingsRollout(s *state.State, obs state.Observations, getVoters func() map[string]bool) (d SettingsDecision) {
 	activeHost := state.HostBeingConfigured(s)
-	var due []string
-	for h := range s.EachHost() {
-		o := obs.Hosts[h.Name]
-		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && state.HostSettingsOutdated(s, h) {
-			due = append(due, h.Name)
-		}
-	}
+	due := hostsDueForSettings(s, obs)
 	if activeHost == "" && len(due) == 0 {
 		return d
 	}

@@ -34,7 +34,7 @@ func (a *appPlan) expiresAt() time.Time {
 
 // firstDependent returns the name of the first app that lists the given app in Spec.After, or "".
 func (v *meshView) firstDependent(a *appPlan) string {
-	for _, other := range v.apps {
+	for other := range v.state.AppEntries() {
 		if slices.Contains(other.Spec.After, a.Spec.Name) {
 			return other.Spec.Name
 		}

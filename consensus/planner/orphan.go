@@ -21,6 +21,7 @@ func (h *hostPlan) mayStillRun(orphan *state.Orphan) bool {
 func (v *meshView) findRecordedOrphans() {
 	for orphan := range v.state.EachOrphan() {
 		switch h := v.byName[orphan.Host]; {
+		case v.only != nil && !v.only.Has(orphan.App):
 		case h.mayStillRun(orphan):
 			h.orphans++
 			h.reserveForOrphan(orphan)

@@ -13,8 +13,8 @@ func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 	if a.Set == "" || left.Version == a.Version || left.Index == 0 {
 		return
 	}
-	for _, other := range v.apps {
-		if h := other.LastApplied(); other.Set == a.Set && h.Index == left.Index &&
+	for other := range v.state.EachAppOfProject(a.Set) {
+		if h := other.LastApplied(); h.Index == left.Index &&
 			h.Version == other.Version && !other.Spec.Once && other.DefaultRollbackVersion() != "" {
 			st.Ahead = append(st.Ahead, other.Spec.Name)
 		}

@@ -49,6 +49,7 @@ type placementRequest struct {
 
 // placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
 func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementRequest {
+	a.view.needsAllApps = true // the copies of all apps decide what is free on a host
 	n := &placementRequest{app: a, key: key, version: version, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
 	n.program, n.lacks = a.programOf(n.spec.Run), a.lacksOf(version)
 	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {

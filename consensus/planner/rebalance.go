@@ -160,7 +160,8 @@ func (p *balancePlanner) bestMove() *balanceMove {
 // hostWithAllCopies returns the host that runs all copies of an app, or "". It names the host only if rebalancing is off, and
 // turning it on would move one of the copies.
 func (v *meshView) hostWithAllCopies(a *appPlan) string {
-	if len(a.copies) < 2 || a.copies[0].host.copiesByApp[a.Spec.Name] < len(a.copies) || v.state.RebalanceSetting().Moves > 0 || !a.mayRebalance() {
+	if len(v.hosts) < 2 || len(a.copies) < 2 || a.copies[0].host.copiesByApp[a.Spec.Name] < len(a.copies) ||
+		v.state.RebalanceSetting().Moves > 0 || !a.mayRebalance() {
 		return ""
 	}
 	c := a.copies[0]

@@ -30,6 +30,11 @@ func (s *sim) checkDecision(d Decision, obs Observations) {
 	if again := Decide(s.State, obs); !reflect.DeepEqual(d, again) {
 		s.mistake("two decisions differ:\n%+v\n%+v", d, again)
 	}
+	if s.now%compareStatusEvery == 0 {
+		if why := oneAppStatusDiffers(s.State, obs); why != "" {
+			s.mistake("%s", why)
+		}
+	}
 	if !obs.Settled && len(d.Commands) > 0 {
 		s.mistake("an unsettled leader decided")
 	}

@@ -14,24 +14,33 @@ import (
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
 func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 	decided := newPlanner(s, obs)
-	decided.view.showDataDetails = true
-	for _, a := range decided.view.apps {
+	return decided.describeApps(decided.decideForStatus(), newMeshView(s, obs))
+}
+
+// decideForStatus is decide with the details in its reasons that only a status shows.
+func (p *planner) decideForStatus() Decision {
+	p.view.showDataDetails = true
+	for _, a := range p.view.apps {
 		a.lease.showTimeLeft = a.lease.live
 	}
-	decision := decided.decide()
+	return p.decide()
+}
+
+// describeApps returns the status of each app of the view. Deciding has modified the planner's own view, so the caller
+// passes a fresh one with the same apps.
+func (p *planner) describeApps(decision Decision, view *meshView) []topology.AppStatus {
+	s := view.state
 	reasons := map[string][]topology.Unplaced{}
 	for _, u := range decision.Unplaced {
 		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
 	}
 
-	// Deciding has modified the planner's view of the mesh, so build the statuses from a fresh view.
-	view := newMeshView(s, obs)
 	view.showDataDetails = true
 	sc := newScheduler(view)
 	sb := statusBuilder{view, sc, map[topology.CopyKey]topology.Recovery{}, dataStuckOnCordonedHosts(view)}
 	sc.markCopiesWithNoHost()
 	sb.markCopiesUnableToLeave(decision)
-	groups, orphans, withoutBackup := groupStatus(decided.view, view), view.orphanStatuses(), view.dataLeftOutOfBackups()
+	groups, orphans, withoutBackup := groupStatus(p.view, view), view.orphanStatuses(), view.dataLeftOutOfBackups()
 	list := make([]topology.AppStatus, 0, len(view.apps))
 	for i, a := range view.apps {
 		if a.IsJob() {
@@ -60,7 +69,7 @@ func Status(s *state.State, obs state.Observations) []topology.AppStatus {
 		a.addFailedCopy(st)
 		a.addChangedDataHint(st)
 		a.addRollbackRefusal(st)
-		decided.view.apps[i].addMinReadyToStatus(st)
+		p.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
 		st.Release = s.Project(a.Set).Latest().Release
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -32,6 +33,11 @@ type meshView struct {
 	groups      []*appGroup                      // sorted by the name of their first member
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
 	goneOrphans []state.Orphan                   // removed copies whose processes have exited, according to their hosts
+
+	// only is set in a partial view, which has just these apps. Its hosts lack the copies of all others.
+	only *RelatedApps
+	// needsAllApps is set once the planner has asked something that a partial view cannot answer, such as whether a copy fits.
+	needsAllApps bool
 
 	hasWorkers bool
 	hasCordons bool // some host is cordoned, and the mesh acts on cordons
@@ -195,9 +201,18 @@ type copyPlan struct {
 	minReadyWait  string // why update.min_ready keeps the copy running
 }
 
-func newMeshView(s *state.State, obs state.Observations) *meshView {
-	v := &meshView{state: s, obs: obs, byName: map[string]*hostPlan{}, orphans: map[topology.CopyKey][]*hostPlan{}}
-	published := s.PublishedPorts()
+func newMeshView(s *state.State, obs state.Observations) *meshView { return newViewOfApps(s, obs, nil) }
+
+// newViewOfApps returns a partial view that has only the given apps, or the whole view for nil.
+func newViewOfApps(s *state.State, obs state.Observations, only *RelatedApps) *meshView {
+	v := &meshView{state: s, obs: obs, byName: map[string]*hostPlan{}, orphans: map[topology.CopyKey][]*hostPlan{}, only: only}
+	var published map[int]bool
+	var apps iter.Seq[*state.AppEntry]
+	if only == nil {
+		apps, published = s.AppEntries(), s.PublishedPorts()
+	} else {
+		apps = slices.Values(only.entries)
+	}
 
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
@@ -216,7 +231,7 @@ func newMeshView(s *state.State, obs state.Observations) *meshView {
 	v.assignLabelSetIDs()
 	v.markCordons()
 
-	for e := range s.AppEntries() {
+	for e := range apps {
 		v.apps = append(v.apps, v.newAppPlan(e))
 	}
 	for _, a := range v.apps {

@@ -24,6 +24,7 @@ func (v *meshView) app(name string) *appPlan {
 	if i, ok := slices.BinarySearchFunc(v.apps, name, func(a *appPlan, name string) int { return cmp.Compare(a.Spec.Name, name) }); ok {
 		return v.apps[i]
 	}
+	v.needsAllApps = v.needsAllApps || v.only != nil && !v.only.Has(name)
 	return nil
 }
 

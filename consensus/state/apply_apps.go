@@ -259,7 +259,8 @@ func (ed *appEditor) delete(c DeleteApp) *topology.Rejected {
 
 func (ed *appEditor) dropApp(name string) {
 	ed.unplaceAll(name)
-	ed.state.apps = remove(ed.state.apps, name)
+	old, _ := ed.state.AppEntry(name)
+	ed.state.apps, ed.state.appsByTrait = remove(ed.state.apps, name), ed.state.appsByTrait.replace(old, nil)
 	ed.tx.changedApps[name] = true
 	if l, ok := ed.state.leases.Get([]byte(name)); ok && l.Over {
 		ed.state.leases = remove(ed.state.leases, name)

@@ -70,7 +70,7 @@ func FloatingIPClaimsInRules(app string, rules []intent.Reflex) (list []Floating
 // AllFloatingIPClaims lists every floating IP address that a reflex rule of the mesh asks for, each with its rule.
 func AllFloatingIPClaims(s *State) []FloatingIPClaim {
 	list := FloatingIPClaimsInRules("", reflexSpecs(s.reflexes))
-	for e := range radix.Values(s.apps) {
+	for e := range s.appsWith(traitClaimsAddress) {
 		list = append(list, FloatingIPClaimsInRules(e.Spec.Name, e.Spec.Reflexes)...)
 	}
 	return list

@@ -5,7 +5,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 	"github.com/ganglion-mesh/ganglion/internal/spec"
 )
 
@@ -87,10 +86,8 @@ func (a App) MayRunDataMigration(p Placement) bool {
 
 // CapacityWaitStartIndexes returns the log indexes at which the unfinished rollouts began to wait for free capacity.
 func (s *State) CapacityWaitStartIndexes() (list []uint64) {
-	for e := range radix.Values(s.apps) {
-		if r := e.Rollout; r.Waits != 0 && r.Outcome == "" {
-			list = append(list, r.Waits)
-		}
+	for e := range s.appsWith(traitCapacityWait) {
+		list = append(list, e.Rollout.Waits)
 	}
 	return list
 }

@@ -228,7 +228,7 @@ func (ss stateSnapshot) buildState() (*State, error) {
 		s.hosts = insert(s.hosts, h.Host.Name, &hostEntry{Host: h.Host, assignmentsIndex: h.Slice})
 	}
 	for _, a := range ss.Apps {
-		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
+		s.storeApp(newAppEntry(a, nil), nil)
 		s.mirrors.replaceEntries(nil, a.mirrorAssignments())
 	}
 	s.groups, s.routes, s.ingress = s.findGroups(), s.findRoutes(), ss.Ingress

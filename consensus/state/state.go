@@ -42,6 +42,7 @@ type State struct {
 	lastAssignedSubnet int // number of the address block last assigned to a host; 0 if no app has needed one
 
 	apps         radix.Tree[*AppEntry]
+	appsByTrait  appIndex
 	hosts        radix.Tree[*hostEntry]
 	copies       radix.Tree[*Placement] // by copyKey
 	copiesByHost radix.Tree[*Placement] // all placements, keyed by host and then by copy

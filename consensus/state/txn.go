@@ -78,7 +78,7 @@ func (t *txn) setApp(a App) {
 	if old != nil && !old.KeptOpen.IsZero() {
 		a.KeptOpen = old.keptOpenAfter(a.Spec)
 	}
-	t.state.apps = insert(t.state.apps, a.Spec.Name, newAppEntry(a, old))
+	t.state.storeApp(newAppEntry(a, old), old)
 	t.changedApps[a.Spec.Name] = true
 	t.changed = true
 

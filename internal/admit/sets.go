@@ -8,10 +8,15 @@ import (
 // SetsIn lists the apps of a state with their sets.
 func SetsIn(state *state.State) api.Sets {
 	sets := api.Sets{Apps: []api.SetApp{}}
-	for _, a := range state.Apps() {
-		sets.Apps = append(sets.Apps, api.SetApp{App: a.Spec.Name, Set: a.Set, Service: a.Spec.Service})
+	for e := range state.AppEntries() {
+		sets.Apps = append(sets.Apps, SetAppOf(e))
 	}
 	return sets
+}
+
+// SetAppOf returns an app with its set.
+func SetAppOf(e *state.AppEntry) api.SetApp {
+	return api.SetApp{App: e.Spec.Name, Set: e.Set, Service: e.Spec.Service}
 }
 
 // DevMesh is the name of the mesh that the command ganglion dev creates.

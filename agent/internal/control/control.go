@@ -109,6 +109,8 @@ type Host interface {
 type Leader interface {
 	Leading() bool
 	Observations(*state.State) state.Observations
+	// ObservationsOfApps is Observations with only the copies of the apps for which covers returns true.
+	ObservationsOfApps(st *state.State, covers func(app string) bool) state.Observations
 	// Decision returns the last decision of this term, nil before the first.
 	Decision() *planner.Decision
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string

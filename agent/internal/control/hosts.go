@@ -51,7 +51,12 @@ func (ctl *Control) describeHosts(caller rights.Caller, st *state.State, withDat
 	}
 
 	all := ctl.pool.Members()
-	members, obs, closed := mesh.ByName(all), ctl.leader.Observations(st), ctl.leader.ClosedPorts(all, now)
+	members, closed := mesh.ByName(all), ctl.leader.ClosedPorts(all, now)
+	// The reports on copies matter only while hosts take turns, and most of the observations are about them.
+	obs := ctl.leader.ObservationsOfApps(st, func(string) bool { return false })
+	if st.Maintenance().Active() || planner.AreHostSettingsRollingOut(st, obs) {
+		obs = ctl.leader.Observations(st)
+	}
 	maintenance := planner.DescribeMaintenance(st, obs)
 	waits := planner.PlanHostSettingsRollout(st, obs, ctl.leader.Voters).Waits
 	cordonsIgnored := planner.WhyCordonsAreIgnored(st, obs)
@@ -123,8 +128,8 @@ func hostStatus(m gossip.Member, o state.HostObs) string {
 
 // countCopiesOn counts the copies placed on a host, except finished runs of jobs.
 func countCopiesOn(state *state.State, host string) (n int) {
-	for _, p := range state.PlacementsOn(host) {
-		if !state.IsFinishedJobRun(p) {
+	for p := range state.EachPlacementOn(host) {
+		if !state.IsFinishedJobRun(*p) {
 			n++
 		}
 	}

@@ -96,8 +96,9 @@ func maySupportNetNamespaces(obs state.Observations) bool {
 	return !reported
 }
 
-func (ctl *Control) getStaleSets(_ context.Context, tx *transaction, _ None) (api.Sets, error) {
-	return tx.caller.VisibleSets(ctl.router.KnownState()), nil
+// getStaleSets is getSets from the state that this host knows. A name may narrow the answer to what resolves that name.
+func (ctl *Control) getStaleSets(_ context.Context, tx *transaction, name string) (api.Sets, error) {
+	return tx.caller.VisibleSetsForName(ctl.router.KnownState(), name), nil
 }
 
 // checkProjectTakeover rejects a request that would take over declarations which belong to another project. The user can

@@ -50,7 +50,7 @@ func (ctl *Control) getStatus(ctx context.Context, tx *transaction, q StatusQuer
 		return Status{Apps: []topology.AppStatus{st}, Cursor: cursor}, err
 	}
 
-	all, err := ctl.statuses(ctx, tx, q.Lost)
+	all, err := ctl.statuses(ctx, tx, q)
 	hidden := func(st topology.AppStatus) bool {
 		return !tx.caller.Rights().Covers(st.App) && !ctl.isDeletedFromCallersProject(tx.caller, st.App)
 	}
@@ -104,22 +104,42 @@ func (ctl *Control) awaitStatusChange(ctx context.Context, lastCursor string) {
 	}
 }
 
-// statuses returns the status of every app from a linearizable read.
-func (ctl *Control) statuses(ctx context.Context, tx *transaction, lost bool) ([]topology.AppStatus, error) {
+// statuses returns the status of apps from a linearizable read. If the query names an app, the others may be missing.
+func (ctl *Control) statuses(ctx context.Context, tx *transaction, q StatusQuery) ([]topology.AppStatus, error) {
 	state, err := tx.read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := ctl.describeApps(ctx, tx.caller, state)
-	if lost {
-		all = withDeletedAppsOnLostHosts(all, state, ctl.leader.Observations(state))
+	list, obs := ctl.planStatuses(state, q.App)
+	list = ctl.completeStatuses(ctx, tx.caller, state, obs, list)
+	if q.Lost {
+		list = withDeletedAppsOnLostHosts(list, state, obs)
 	}
-	return all, nil
+	return list, nil
+}
+
+// planStatuses returns the planner's status of an app, or of all apps for "", and the observations behind it.
+func (ctl *Control) planStatuses(state *state.State, app string) ([]topology.AppStatus, state.Observations) {
+	if app != "" {
+		related := planner.FindRelatedApps(state, app)
+		obs := ctl.leader.ObservationsOfApps(state, related.Has)
+		if list, ok := related.Status(obs); ok {
+			return list, obs
+		}
+	}
+	obs := ctl.leader.Observations(state)
+	return slices.DeleteFunc(planner.Status(state, obs), func(st topology.AppStatus) bool { return app != "" && st.App != app }), obs
 }
 
 func (ctl *Control) describeApps(ctx context.Context, caller rights.Caller, state *state.State) []topology.AppStatus {
-	obs := ctl.leader.Observations(state)
-	all := planner.Status(state, obs)
+	all, obs := ctl.planStatuses(state, "")
+	return ctl.completeStatuses(ctx, caller, state, obs, all)
+}
+
+// completeStatuses adds what the planner does not know to its statuses, and appends those of deleted apps.
+func (ctl *Control) completeStatuses(
+	ctx context.Context, caller rights.Caller, state *state.State, obs state.Observations, all []topology.AppStatus,
+) []topology.AppStatus {
 	appStatuses(all).addIngressReports(state, obs, ctl.reports)
 	appStatuses(all).addHostsThatCannotReachApp(state, ctl.reports)
 	for i := range all {
@@ -135,7 +155,7 @@ func (ctl *Control) describeApps(ctx context.Context, caller rights.Caller, stat
 
 // appStatus returns the status of one app, or an error if the app is unknown.
 func (ctl *Control) appStatus(ctx context.Context, tx *transaction, q StatusQuery) (topology.AppStatus, error) {
-	all, err := ctl.statuses(ctx, tx, q.Lost)
+	all, err := ctl.statuses(ctx, tx, q)
 	if err != nil {
 		return topology.AppStatus{}, err
 	}

@@ -45,7 +45,7 @@ func hasSeveralArchitectures(obs state.Observations) bool {
 }
 
 // observe adds the programs to obs that copies may get: those of each app's current and stable version.
-func (r *programReader) observe(obs *state.Observations, st *state.State, now time.Time) {
+func (r *programReader) observe(obs *state.Observations, st *state.State, covers func(app string) bool, now time.Time) {
 	if r.read == nil || !hasSeveralArchitectures(*obs) {
 		return
 	}
@@ -53,6 +53,9 @@ func (r *programReader) observe(obs *state.Observations, st *state.State, now ti
 	defer r.mu.Unlock()
 	obs.Programs = map[state.PackagedProgram]state.ProgramObs{}
 	for app := range st.AppEntries() {
+		if !covers(app.Spec.Name) {
+			continue
+		}
 		for _, version := range []string{app.Version, app.Stable} {
 			program, ok := state.PackagedProgramOf(app.Versions[version].Run)
 			if !ok {

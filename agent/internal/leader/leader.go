@@ -323,7 +323,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 	frozen := l.cfg.Freeze.FreezeState()
 	l.forgetRemovedHostFailures(st)
 	l.departures.announce(st, members)
-	obs := l.observe(st, members, frozen, now)
+	obs := l.observe(st, everyApp, members, frozen, now)
 	if obs.Settled {
 		l.reachability.Store(l.reports.assessReachability(st, obs, now))
 		l.reachability.Load().markUnreachable(obs)

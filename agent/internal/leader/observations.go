@@ -15,13 +15,20 @@ import (
 
 // Observations returns the input of planner.Decide, as of now.
 func (l *Leader) Observations(state *state.State) state.Observations {
-	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.FreezeState(), time.Now())
+	return l.ObservationsOfApps(state, everyApp)
 }
+
+// ObservationsOfApps is Observations without the copies and programs of the apps for which covers returns false.
+func (l *Leader) ObservationsOfApps(state *state.State, covers func(app string) bool) state.Observations {
+	return l.observe(state, covers, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.FreezeState(), time.Now())
+}
+
+func everyApp(string) bool { return true }
 
 // observe collects the planner's input that is not in the Raft state, such as host reports, gossip status and lease ages.
 // The leader's loop, status queries and dry runs all use it, so they agree.
-func (l *Leader) observe(st *state.State, members []gossip.Member, frozen *freeze.State, now time.Time) state.Observations {
-	obs := l.reports.observe(st.Hosts(), members, now)
+func (l *Leader) observe(st *state.State, covers func(app string) bool, members []gossip.Member, frozen *freeze.State, now time.Time) state.Observations {
+	obs := l.reports.observeApps(st.Hosts(), covers, members, now)
 	l.reachability.Load().markUnreachable(obs)
 	state.MergeDeclaredLabelsInto(st, obs)
 	state.SanitizeWorkerReports(st, obs)
@@ -31,7 +38,7 @@ func (l *Leader) observe(st *state.State, members []gossip.Member, frozen *freez
 	obs.Freeze, obs.Leader = state.Freeze{All: frozen.IsWholeMeshFrozen(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
 	l.timers.addElapsedTimes(&obs, st, now)
 	l.permittedStops.addToObservations(&obs, now)
-	l.programs.observe(&obs, st, now)
+	l.programs.observe(&obs, st, covers, now)
 	l.inspector.observe(&obs)
 	if st.Maintenance().Active() {
 		obs.Voters = l.Voters()

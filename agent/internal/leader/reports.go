@@ -410,6 +410,11 @@ func (hr *HostReports) isInJoinGracePeriod(h state.Host, now time.Time) bool {
 
 // observe combines the reports and the gossip state into observations for planner.Decide.
 func (hr *HostReports) observe(hosts []state.Host, members []gossip.Member, now time.Time) state.Observations {
+	return hr.observeApps(hosts, everyApp, members, now)
+}
+
+// observeApps is observe with only the copies of the apps for which covers returns true.
+func (hr *HostReports) observeApps(hosts []state.Host, covers func(app string) bool, members []gossip.Member, now time.Time) state.Observations {
 	hr.trackDownHosts(members, now)
 	all := mesh.ByName(members)
 	hr.mu.Lock()
@@ -419,6 +424,9 @@ func (hr *HostReports) observe(hosts []state.Host, members []gossip.Member, now 
 		hr.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
 		ho := hr.hostObs(h, m, now)
+		if ho.Reported {
+			hr.byHost[h.Name].addCopiesTo(&ho, covers, now)
+		}
 		ho.Joining = h.Enrolled > hr.inherited.Load() && ho.Alive && hr.isInJoinGracePeriod(h, now) && (m.Name == "" || !ho.Reported)
 		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.NormalizeReportAge(now.Sub(hr.waitingSince), hr.heartbeat) < settleTime {
 			obs.Settled = false
@@ -429,13 +437,15 @@ func (hr *HostReports) observe(hosts []state.Host, members []gossip.Member, now 
 }
 
 // copiesWithFiles returns HostObs.Files. An agent of the last release reports only which apps have files.
-func copiesWithFiles(r peerapi.Report, levelsBehind uint) map[topology.CopyKey]bool {
+func copiesWithFiles(r peerapi.Report, covers func(app string) bool, levelsBehind uint) map[topology.CopyKey]bool {
 	if len(r.Files) == 0 && levelsBehind == 0 {
 		return nil
 	}
-	files := make(map[topology.CopyKey]bool, len(r.Files))
+	files := map[topology.CopyKey]bool{}
 	for _, key := range r.Files {
-		files[key] = true
+		if covers(key.App) {
+			files[key] = true
+		}
 	}
 	if state.WriterLevel+levelsBehind <= state.Level {
 		return files
@@ -443,14 +453,15 @@ func copiesWithFiles(r peerapi.Report, levelsBehind uint) map[topology.CopyKey]b
 
 	for _, c := range r.Copies {
 		var key topology.CopyKey
-		if key.UnmarshalText([]byte(c.ID)) == nil && slices.ContainsFunc(r.Stored, func(st peerapi.Stored) bool { return st.App == key.App && st.Bytes > 0 }) {
+		if key.UnmarshalText([]byte(c.ID)) == nil && covers(key.App) &&
+			slices.ContainsFunc(r.Stored, func(st peerapi.Stored) bool { return st.App == key.App && st.Bytes > 0 }) {
 			files[key] = true
 		}
 	}
 	return files
 }
 
-// hostObs builds the observation of one host from its gossip member and its last report. The caller holds mu.
+// hostObs builds the observation of one host, without its copies, from its gossip member and its last report. The caller holds mu.
 func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) state.HostObs {
 	ho := state.HostObs{
 		Alive:     hr.isAlive(h, m, now),
@@ -496,7 +507,6 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 		}
 	}
 
-	ho.Files = copiesWithFiles(r.Report, ho.LevelsBehind)
 	ho.NoImages = r.ImageArch == ""
 	ho.Arch = cmp.Or(ho.Arch, ho.ImageArch) // gossip may not know the host yet
 
@@ -539,10 +549,16 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 		}
 		ho.Trials[t.App] = t.Obs(age)
 	}
+	return ho
+}
 
-	ho.Copies = make(map[topology.CopyKey]state.CopyObs, len(r.Copies))
-	for _, c := range r.Copies {
-		if id, err := workload.ParseCopyID(c.ID); err == nil {
+// addCopiesTo sets HostObs.Copies and HostObs.Files, for the apps for which covers returns true.
+func (r receivedReport) addCopiesTo(ho *state.HostObs, covers func(app string) bool, now time.Time) {
+	age := now.Sub(r.receivedAt)
+	ho.Files, ho.Copies = copiesWithFiles(r.Report, covers, ho.LevelsBehind), map[topology.CopyKey]state.CopyObs{}
+	for i := range r.Copies {
+		c := &r.Copies[i]
+		if id, err := workload.ParseCopyID(c.ID); err == nil && covers(id.App) {
 			co := c.Obs(age)
 			if u, ok := r.unready[c.ID]; ok {
 				// Both the leader and the host measure how long the copy has been unready. Either timer can be reset, by a
@@ -552,7 +568,6 @@ func (hr *HostReports) hostObs(h state.Host, m gossip.Member, now time.Time) sta
 			ho.Copies[topology.CopyKey{App: id.App, N: id.N}] = co
 		}
 	}
-	return ho
 }
 
 // reportAge converts the age of a host's last report to the time scale of a small mesh, for which the planner's thresholds

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -82,6 +83,23 @@ func unchangedNonAppDeclarations(op api.Operator, st *state.State, project strin
 		add(intent.Intents{Notifies: intents.Notifies[i : i+1]})
 	}
 	return keys
+}
+
+// VisibleSetsForName is VisibleSets for a caller that only resolves a name. If the caller may see an app of that name, the
+// result has only that app and those of the project of the same name, and marks no set as partial.
+func (c Caller) VisibleSetsForName(st *state.State, name string) api.Sets {
+	app, declared := st.AppEntry(name)
+	if !declared || !c.Rights().Covers(name) {
+		return c.VisibleSets(st)
+	}
+	apps := []api.SetApp{admit.SetAppOf(app)}
+	for e := range st.EachAppOfProject(name) {
+		if e != app && c.Rights().Covers(e.Spec.Name) {
+			apps = append(apps, admit.SetAppOf(e))
+		}
+	}
+	slices.SortFunc(apps, func(a, b api.SetApp) int { return strings.Compare(a.App, b.App) })
+	return api.Sets{Apps: apps}
 }
 
 // VisibleSets returns the apps that the caller may see with their sets, and marks the sets that have other apps too.

@@ -26,7 +26,7 @@ func (s *Server) addAppRoutes() {
 	s.HandleFunc("POST /v1/batch", s.atLeader(control.Batch.Bind(jsonBody)))
 	s.HandleFunc("POST /v1/plan", s.atLeader(control.Plan.Bind(jsonBody)))
 	s.HandleFunc("GET /v1/intents", s.atLeaderOrStale(control.GetIntents.Bind(intentsQuery), control.GetStaleIntents.Bind(intentsQuery)))
-	s.HandleFunc("GET /v1/sets", s.atLeaderOrStale(control.GetSets.Bind(setsQuery), control.GetStaleSets.Bind(noInput)))
+	s.HandleFunc("GET /v1/sets", s.atLeaderOrStale(control.GetSets.Bind(setsQuery), control.GetStaleSets.Bind(queryText("name"))))
 	s.HandleFunc("DELETE /v1/apps/{app}", s.atLeader(control.DeleteApp.Bind(pathName)))
 	s.HandleFunc("DELETE /v1/ingress", s.atLeader(control.DeleteIngress.Bind(noInput)))
 	s.HandleFunc("GET /v1/apps/{app}/history", s.atLeader(control.GetHistory.Bind(pathName)))

@@ -103,7 +103,11 @@ func (c *cli) resolveName(ctx context.Context, operation, typed string, allowPro
 	var s appSelection
 	if resolvableNamePattern().MatchString(typed) {
 		// Try the local agent's state first, so that a plain app name does not wait for an election.
-		sets, err := c.mesh().Local().Sets(ctx)
+		name, rest, _ := strings.Cut(typed, "/")
+		if name != typed && !isNumber(rest) {
+			name = "" // a project or its service
+		}
+		sets, err := c.mesh().Local().SetsForName(ctx, name)
 		if s, _ = lookUpAppOrProject(sets.Apps, operation, typed, allowProject); err == nil && len(sets.Apps) > 0 && (s.app == "" || s.String() != typed) {
 			sets, _ = c.mesh().Stale().Sets(ctx)
 			if s, err = lookUpAppOrProject(sets.Apps, operation, typed, allowProject); err != nil {

@@ -114,13 +114,33 @@ func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus)
 	if !c.isFromLeader(list) {
 		return troubles.Diagnose(troubles.Input{Apps: list, Fault: &troubles.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
-	if c.app+c.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 || st.Group != nil }) {
-		all, _ := c.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
-		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
-			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
-		}), list...)
+	if c.app+c.project == "" || !slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 || st.Group != nil }) {
+		return c.cli.assessHealth(ctx, list)
 	}
-	return c.cli.assessHealth(ctx, list)
+
+	// Only the cause and the remedy of a trouble need all apps.
+	if c.app != "" && list[0].State == topology.AppSteady {
+		verdict, meshInfo := c.cli.assessHealth(ctx, append(c.readNeededApps(ctx, list[0]), list[0]))
+		hasTroubles := func(host string) bool { return len(verdict.TroublesOfHost(host)) > 0 }
+		if len(verdict.TroublesOfApps(list)) == 0 && verdict.DescribeDownDependencies(list[0]) == "" && !slices.ContainsFunc(hostsOfCopies(list), hasTroubles) {
+			return verdict, meshInfo
+		}
+	}
+
+	all, _ := c.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
+	return c.cli.assessHealth(ctx, append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
+		return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
+	}), list...))
+}
+
+// readNeededApps returns the status of the apps that an app needs. It leaves out those that it cannot read.
+func (c *statusCmd) readNeededApps(ctx context.Context, st topology.AppStatus) (list []topology.AppStatus) {
+	for _, app := range st.Needs {
+		if needed, err := c.cli.mesh().Status(ctx, app); err == nil {
+			list = append(list, needed)
+		}
+	}
+	return list
 }
 
 // printStatus prints the status of the listed apps, followed by their troubles.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mitchellh/go-wordwrap"
@@ -20,9 +21,14 @@ import (
 func (c *cli) assessHealth(ctx context.Context, apps []topology.AppStatus) (troubles.Verdict, api.Mesh) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	in := troubles.Input{Apps: apps}
-	in.Mesh, _ = c.mesh().Mesh(ctx)
-	in.Hosts, _ = c.mesh().Hosts(ctx)
+	in, mesh := troubles.Input{Apps: apps}, c.mesh()
+	var reads sync.WaitGroup
+	reads.Go(func() { in.Mesh, _ = mesh.Mesh(ctx) })
+	if c.sshDest != "" { // a second connection would start another session there
+		reads.Wait()
+	}
+	in.Hosts, _ = mesh.Hosts(ctx)
+	reads.Wait()
 	return troubles.Diagnose(in, time.Now()), in.Mesh
 }
 
