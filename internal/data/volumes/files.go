@@ -196,6 +196,7 @@ func (mgr *Manager) writeFiles(ctx context.Context, id workload.CopyID, p string
 	} else if err == nil {
 		err = unpack(volume)
 	} else if errors.Is(err, fs.ErrNotExist) {
+		opt.Hidden = true
 		err = mgr.makeVolume(a, dir, unpack)
 	}
 	if err != nil {

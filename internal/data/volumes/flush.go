@@ -40,7 +40,7 @@ func flushFileSystem(path string) error {
 		return err
 	}
 	defer dir.Close()
-	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+	return durable.SyncFileSystem(dir)
 }
 
 // flushEachFile flushes each file and directory of a small tree. It fails for a large one.

@@ -21,14 +21,14 @@ import (
 // tree maps paths to content. A directory has "/", and a link "->" and its target.
 type tree map[string]string
 
-func must(t *testing.T, errs ...error) {
+func must(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (files tree) root(t *testing.T) *os.Root {
+func (files tree) root(t testing.TB) *os.Root {
 	t.Helper()
 	root, err := os.OpenRoot(t.TempDir())
 	must(t, err)
@@ -63,7 +63,7 @@ func read(t *testing.T, root *os.Root) tree {
 	return files
 }
 
-func packed(t *testing.T, root *os.Root, source string) *bytes.Buffer {
+func packed(t testing.TB, root *os.Root, source string) *bytes.Buffer {
 	t.Helper()
 	var stream bytes.Buffer
 	_, err := Pack(&stream, root, source, FirstEntryName(source))

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"syscall"
 )
 
@@ -81,7 +82,7 @@ func (p *packer) packDir(parent *os.Root, name, entryName string, info fs.FileIn
 		return entryError("read", entryName, err)
 	}
 	defer dir.Close()
-	entries, err := fs.ReadDir(dir.FS(), ".")
+	names, err := listNames(dir)
 	if err != nil {
 		return entryError("read", entryName, err)
 	}
@@ -89,17 +90,29 @@ func (p *packer) packDir(parent *os.Root, name, entryName string, info fs.FileIn
 	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeDir, Name: entryName + "/"}, info); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		inner := path.Join(entryName, e.Name())
-		info, err := dir.Lstat(e.Name())
+	for _, name := range names {
+		inner := path.Join(entryName, name)
+		info, err := dir.Lstat(name)
 		if err = entryError("read", inner, err); err == nil {
-			err = p.packEntry(dir, e.Name(), inner, info)
+			err = p.packEntry(dir, name, inner, info)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a running program may delete its files
 			return err
 		}
 	}
 	return nil
+}
+
+// listNames returns the sorted names in a directory. ReadDir would also stat each entry below an os.Root.
+func listNames(dir *os.Root) ([]string, error) {
+	f, err := dir.Open(".")
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	names, err := f.Readdirnames(-1)
+	slices.Sort(names)
+	return names, err
 }
 
 func (p *packer) packFile(parent *os.Root, name, entryName string) error {

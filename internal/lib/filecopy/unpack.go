@@ -33,6 +33,9 @@ type Options struct {
 	// Owners makes entries keep their numeric owners, if this process is root. Directories keep their setgid and sticky
 	// bits, and those that already exist get the owner and the mode from the stream.
 	Owners bool
+	// Hidden says that the destination is new and has a temporary name, which the caller changes after Unpack has succeeded.
+	// Its entries then need no temporary names of their own.
+	Hidden bool
 }
 
 // Unpack extracts the file or directory in a tar stream below root. As with cp -r, it goes inside dest if dest is an
@@ -40,7 +43,11 @@ type Options struct {
 //
 // Each file and each new directory gets its name only when it is complete and flushed.
 func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
-	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), inherit: opt.Inherit && os.Geteuid() == 0}
+	return unpack(r, root, dest, opt, newFlusher())
+}
+
+func unpack(r io.Reader, root *os.Root, dest string, opt Options, fl *flusher) error {
+	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), flusher: fl, inherit: opt.Inherit && os.Geteuid() == 0}
 	u.updateExistingDirs, u.keepOwners = opt.Owners, opt.Owners && os.Geteuid() == 0
 	if u.whole = opt.Whole; u.whole {
 		opt.Name, u.keepOwners = ".", !opt.Inherit && os.Geteuid() == 0
@@ -54,7 +61,7 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	if opt.Name != "" && h.Name != opt.Name {
 		return fmt.Errorf("the stream has %q in place of %q", h.Name, opt.Name)
 	}
-	if err := u.unpackFirstEntry(root, dest, h); err != nil {
+	if err := u.unpackFirstEntry(root, dest, opt.Hidden, h); err != nil {
 		return err
 	}
 	if u.whole {
@@ -64,7 +71,7 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	for {
 		h, err := u.nextHeader()
 		if errors.Is(err, io.EOF) {
-			return u.closeDirsBelow(0)
+			break
 		}
 		if err == nil {
 			err = u.unpackNextEntry(h)
@@ -73,6 +80,14 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 			return err
 		}
 	}
+
+	if err := u.leaveDirsBelow(0); err != nil {
+		return err
+	}
+	if err := u.commitBatch(); err != nil {
+		return err
+	}
+	return u.flush()
 }
 
 type unpacker struct {
@@ -83,12 +98,17 @@ type unpacker struct {
 	updateExistingDirs bool         // existing directories get owner and mode from the stream
 	keepOwners         bool         // entries keep their owners
 	open               []*directory // stack of open directories, from the destination down to the latest entry
+	batch              batch
+	flusher            *flusher
 }
 
 // directory is an open directory of the destination, into which entries are unpacked.
 type directory struct {
 	*os.Root
+	parent       *directory
+	device       uint64
 	uid, gid     int
+	hidden       bool        // it, or a directory above it, has a temporary name
 	entry        string      // name of the directory's entry in the tar stream
 	createHeader *tar.Header // tar header of a newly created directory; nil if it already existed
 	updateHeader *tar.Header // tar header with the owner and mode to set on a directory that already existed
@@ -108,7 +128,7 @@ func (u *unpacker) nextHeader() (*tar.Header, error) {
 }
 
 // unpackFirstEntry decides where the first entry of the stream goes, and puts it there.
-func (u *unpacker) unpackFirstEntry(root *os.Root, dest string, h *tar.Header) error {
+func (u *unpacker) unpackFirstEntry(root *os.Root, dest string, hidden bool, h *tar.Header) error {
 	wantsDir := strings.HasSuffix(dest, "/") || strings.HasSuffix(dest, "/.")
 	dest = path.Clean(dest)
 	parent, name := path.Dir(dest), path.Base(dest)
@@ -120,14 +140,17 @@ func (u *unpacker) unpackFirstEntry(root *os.Root, dest string, h *tar.Header) e
 	case wantsDir && h.Typeflag != tar.TypeDir:
 		return entryError("write into", dest, errors.New("no such directory"))
 	}
-	if err := u.enter(root, parent, &directory{}); err != nil {
+	if err := u.enter(root, parent, &directory{hidden: hidden}); err != nil {
+		return entryError("write into", parent, err)
+	}
+	if err := u.flusher.openDestination(u.currentDir()); err != nil {
 		return entryError("write into", parent, err)
 	}
 	return entryError("write", name, u.put(name, h))
 }
 
-// unpackNextEntry unpacks any entry after the first. Entries arrive depth first, so it begins by finishing and closing the
-// open directories that do not contain this entry.
+// unpackNextEntry unpacks any entry after the first. Entries arrive depth first, so it begins by leaving the open
+// directories that do not contain this entry.
 func (u *unpacker) unpackNextEntry(h *tar.Header) error {
 	depth := len(u.open)
 	for depth > 1 && u.open[depth-1].entry != path.Dir(h.Name) {
@@ -136,7 +159,7 @@ func (u *unpacker) unpackNextEntry(h *tar.Header) error {
 	if depth == 1 || h.Name == "." {
 		return fmt.Errorf("the stream has the entry %q, which does not follow its directory", h.Name)
 	}
-	if err := u.closeDirsBelow(depth); err != nil {
+	if err := u.leaveDirsBelow(depth); err != nil {
 		return err
 	}
 	return entryError("write", h.Name, u.put(path.Base(h.Name), h))
@@ -164,40 +187,57 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	}
 
 	if h.Typeflag == tar.TypeLink && u.whole { // with Options.Whole, no directory has a temporary name
+		if err := u.commitBatch(); err != nil { // the target may still wait for its name
+			return err
+		}
 		return u.open[0].Link(h.Linkname, h.Name)
+	}
+	if parent.hidden && err != nil {
+		return u.create(name, h)
 	}
 
 	temp := TempName()
-	switch h.Typeflag {
-	case tar.TypeReg:
-		err = u.writeFile(temp, h)
-	case tar.TypeSymlink:
-		err = parent.Symlink(h.Linkname, temp)
-		if uid, gid, ok := u.ownerFor(parent, h); ok && err == nil {
-			err = parent.Lchown(temp, uid, gid)
-		}
-	default:
-		err = errors.New("only files, directories and symbolic links are copied")
-	}
-	if err == nil {
-		err = parent.Rename(temp, name)
-	}
-	if err != nil {
+	if err := u.create(temp, h); err != nil {
 		_ = parent.Remove(temp) // the temporary file may not exist
+		return err
 	}
-	return err
+	u.batch.entries = append(u.batch.entries, waitingEntry{parent: parent, temp: temp, name: name, entry: h.Name})
+	u.batch.bytes += h.Size
+	if parent.hidden { // the stream has this name twice, and a hidden directory does not wait for the batch
+		return u.commitBatch()
+	}
+	return nil
+}
+
+// create makes a file or a symbolic link in the innermost open directory.
+func (u *unpacker) create(name string, h *tar.Header) error {
+	switch parent := u.currentDir(); h.Typeflag {
+	case tar.TypeReg:
+		return u.writeFile(name, h)
+	case tar.TypeSymlink:
+		err := parent.Symlink(h.Linkname, name)
+		if uid, gid, ok := u.ownerFor(parent, h); ok && err == nil {
+			err = parent.Lchown(name, uid, gid)
+		}
+		return err
+	}
+	return errors.New("only files, directories and symbolic links are copied")
 }
 
 func (u *unpacker) writeFile(name string, h *tar.Header) error {
 	parent := u.currentDir()
-	f, err := parent.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := parent.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NONBLOCK, 0o600) // O_NONBLOCK saves Go three system calls
 	if err != nil {
 		return err
 	}
 	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, u.in, u.buf); err == nil { // File.ReadFrom would ignore buf
 		err = u.setAttributes(f, parent, name, h)
 	}
-	return cmp.Or(err, f.Close())
+	if err != nil {
+		f.Close()
+		return err
+	}
+	return u.flusher.add(f, parent.device)
 }
 
 // ownerFor returns the owner for a new entry in the given directory. ok is false if the entry stays owned by the user of
@@ -209,8 +249,8 @@ func (u *unpacker) ownerFor(parent *directory, h *tar.Header) (uid, gid int, ok 
 	return parent.uid, parent.gid, u.inherit
 }
 
-// setAttributes sets the owner, mode and modification time of the new entry f, and flushes it. name is the entry's name
-// within the given directory.
+// setAttributes sets the owner, mode and modification time of the new entry f. name is the entry's name within
+// the given directory.
 func (u *unpacker) setAttributes(f *os.File, parent *directory, name string, h *tar.Header) error {
 	if uid, gid, ok := u.ownerFor(parent, h); ok {
 		if err := f.Chown(uid, gid); err != nil {
@@ -221,15 +261,15 @@ func (u *unpacker) setAttributes(f *os.File, parent *directory, name string, h *
 	if (u.whole || u.updateExistingDirs) && h.Typeflag == tar.TypeDir {
 		kept |= fs.ModeSetgid | fs.ModeSticky
 	}
-	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), parent.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
+	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), parent.Chtimes(name, time.Time{}, h.ModTime))
 }
 
 // mkdir makes and opens a directory, under a temporary name until it is complete. A directory inside a new directory
 // needs no temporary name of its own.
 func (u *unpacker) mkdir(name string, h *tar.Header) error {
 	parent, dir := u.currentDir(), &directory{entry: h.Name, createHeader: h, name: name}
-	if parent.createHeader == nil && !u.whole {
-		dir.temp = TempName()
+	if !parent.hidden && !u.whole {
+		dir.temp, dir.hidden = TempName(), true
 		name = dir.temp
 	}
 	if err := parent.Mkdir(name, 0o700); err != nil {
@@ -254,47 +294,61 @@ func (u *unpacker) enter(parent *os.Root, name string, dir *directory) (err erro
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	dir.uid, dir.gid = int(st.Uid), int(st.Gid)
+	dir.uid, dir.gid, dir.device = int(st.Uid), int(st.Gid), uint64(st.Dev) //nolint:unconvert // its type depends on the system
+	if len(u.open) > 0 {
+		dir.parent = u.currentDir()
+		dir.hidden = dir.hidden || dir.parent.hidden
+	}
 	u.open = append(u.open, dir)
 	return nil
 }
 
-// closeDirsBelow completes and closes the innermost open directories until only depth directories remain open.
-func (u *unpacker) closeDirsBelow(depth int) error {
-	for len(u.open) > depth {
-		dir := u.currentDir()
-		if err := u.completeDir(dir); err != nil {
-			return entryError("write", cmp.Or(dir.entry, "."), err)
+// leaveDirsBelow takes the innermost directories off the stack until only depth remain. A visible directory is completed
+// with the batch, because its entries may still wait there.
+func (u *unpacker) leaveDirsBelow(depth int) error {
+	for {
+		if u.batch.full() {
+			if err := u.commitBatch(); err != nil {
+				return err
+			}
 		}
-		dir.Close()
+		if len(u.open) <= depth {
+			return nil
+		}
+
+		dir := u.currentDir()
+		if !dir.hidden {
+			u.batch.dirs = append(u.batch.dirs, dir)
+		} else if err := u.completeDir(dir); err != nil {
+			return err
+		} else if dir.temp != "" {
+			u.batch.entries = append(u.batch.entries, waitingEntry{parent: dir.parent, temp: dir.temp, name: dir.name, entry: dir.entry})
+		}
 		u.open = u.open[:len(u.open)-1]
 	}
-	return nil
 }
 
+// completeDir sets the attributes of a directory, adds it to the next flush, and closes it.
 func (u *unpacker) completeDir(dir *directory) error {
+	defer dir.Close()
 	f, err := dir.Open(".")
-	if err != nil {
-		return err
+	if err == nil {
+		if h := cmp.Or(dir.createHeader, dir.updateHeader); h != nil {
+			err = u.setAttributes(f, dir.parent, cmp.Or(dir.temp, dir.name), h)
+		}
+		err = cmp.Or(err, u.flusher.add(f, dir.device))
 	}
-	defer f.Close()
-	h := cmp.Or(dir.createHeader, dir.updateHeader)
-	if h == nil {
-		return f.Sync()
-	}
-	parent := u.open[len(u.open)-2]
-	if err := u.setAttributes(f, parent, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
-		return err
-	}
-	return parent.Rename(dir.temp, dir.name)
+	return entryError("write", cmp.Or(dir.entry, "."), err)
 }
 
-// abort closes the open directories, and removes those that are new.
+// abort keeps the entries that are complete, closes the open directories, and removes those that are new.
 func (u *unpacker) abort() {
+	defer u.flusher.close()
+	_ = u.commitBatch() // the caller already gets the error that caused the abort
 	for i := len(u.open) - 1; i >= 0; i-- {
 		u.open[i].Close()
 		if temp := u.open[i].temp; temp != "" {
-			_ = u.open[i-1].RemoveAll(temp) // the caller already gets the error that caused the abort
+			_ = u.open[i-1].RemoveAll(temp)
 		}
 	}
 }
