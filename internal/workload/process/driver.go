@@ -85,6 +85,7 @@ type Driver struct {
 	users        *privateUsers
 	cg           cgroups
 	exits        exitReader
+	scanner      processScanner
 	oomLog       *program.OOMLog
 
 	secrets *secretfiles.Store
@@ -130,6 +131,7 @@ func New(cfg Config) (*Driver, error) {
 		tag:          hex.EncodeToString(sum[:6]),
 		isRoot:       os.Geteuid() == 0,
 		oomProtected: agentIsOOMProtected(),
+		scanner:      processScanner{read: readProcessTable},
 		closing:      make(chan struct{}),
 		copies:       map[workload.CopyID]*copyState{},
 		displaced:    map[workload.CopyID]string{},

@@ -67,7 +67,7 @@ func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r runRecord) (
 		exited:   make(chan workload.Exit, 1),
 		ended:    make(chan struct{}),
 		driver:   d,
-		group:    processSet{leader: pid, start: st.Start, nonce: r.Nonce},
+		group:    processSet{scanner: &d.scanner, leader: pid, start: st.Start, nonce: r.Nonce},
 	}, nil
 }
 

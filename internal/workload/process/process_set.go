@@ -19,6 +19,7 @@ import (
 // these tests before a scan sees it.
 type processSet struct {
 	cg      *program.Cgroup
+	scanner *processScanner // used only without a cgroup
 	leader  int
 	start   uint64 // start time of the copy's main process, in clock ticks since boot
 	nonce   string
@@ -34,17 +35,16 @@ func (s *processSet) alive() (bool, error) {
 	return len(s.tracked) > 0, err
 }
 
-// kill sends SIGKILL to all processes of the set. Without a cgroup it has to be repeated until alive is false, because
-// members may have forked meanwhile.
+// kill sends SIGKILL to all processes of the set. Without a cgroup those are the ones that alive has just found, so both
+// have to be repeated until alive is false: members may have forked meanwhile.
 func (s *processSet) kill() error {
 	if s.cg != nil {
 		return s.cg.KillAll()
 	}
-	err := s.scan()
 	for pid, start := range s.tracked {
 		program.KillIfSameProcess(pid, start)
 	}
-	return err
+	return nil
 }
 
 // signalDetached signals the members that have left the process group of the first process.
@@ -65,15 +65,9 @@ func (s *processSet) signalDetached(sig syscall.Signal) {
 // scan scans /proc and updates tracked: it drops ended processes and adds new
 // ones.
 func (s *processSet) scan() error {
-	pids, err := program.Pids()
+	procs, err := s.scanner.requestScan()()
 	if err != nil {
 		return err
-	}
-	procs := make(map[int]program.Stat, len(pids))
-	for _, pid := range pids {
-		if st, err := program.ReadStat(pid); err == nil && st.Running() {
-			procs[pid] = st
-		}
 	}
 
 	for pid, start := range s.tracked {
@@ -95,7 +89,7 @@ func (s *processSet) scan() error {
 	}
 
 	for pid, st := range procs {
-		if s.tracked[pid] == 0 && hasEnvNonce(pid, s.nonce) {
+		if s.tracked[pid] == 0 && st.nonce() == s.nonce {
 			s.tracked[pid] = st.Start
 		}
 	}
@@ -103,12 +97,7 @@ func (s *processSet) scan() error {
 	return nil
 }
 
-func hasEnvNonce(pid int, nonce string) bool {
-	env, err := program.ReadEnviron(pid)
-	return err == nil && environValue(env, NonceVar) == nonce
-}
-
-func (s *processSet) addDescendants(procs map[int]program.Stat) {
+func (s *processSet) addDescendants(procs processTable) {
 	for grown := true; grown; {
 		grown = false
 		for pid, st := range procs {
