@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -35,8 +34,7 @@ func (ps *packageSet) packSource(ctx context.Context, file string, directory boo
 		return digest, nil
 	}
 	ps.client.showProgress("packing " + file)
-	abs, _ := filepath.Abs(file) // an error is harmless: the absolute path only names the package
-	l, err := artifact.PackTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
+	l, err := artifact.PackTar(ctx, file, func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
 	if err != nil {
 		return "", fmt.Errorf("pack %s: %w", file, err)
 	}

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -59,6 +60,8 @@ var (
 func refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
+
+func tooLarge(limit int64) error { return refused("larger than %s", bytesize.Binary(limit)) }
 
 // Limits bound the content of a package. The zero value of a field means its
 // default.

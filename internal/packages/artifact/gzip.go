@@ -38,7 +38,7 @@ func newGzipWriter(w io.Writer) io.WriteCloser {
 	return z
 }
 
-// Write implements io.Writer. Errors of the underlying writer are returned by Close.
+// Write implements io.Writer.
 func (w *gzipWriter) Write(p []byte) (int, error) {
 	w.sum = crc32.Update(w.sum, crc32.IEEETable, p)
 	w.size += uint32(len(p))
@@ -49,7 +49,8 @@ func (w *gzipWriter) Write(p []byte) (int, error) {
 			w.compressBlock()
 		}
 	}
-	return len(p), nil
+	_, err := w.w.Write(nil) // a bufio.Writer remembers its first error
+	return len(p), err
 }
 
 // Close writes the remaining data. It does not close the underlying writer.

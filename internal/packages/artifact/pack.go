@@ -2,6 +2,7 @@ package artifact
 
 import (
 	"archive/tar"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,30 +57,22 @@ func PackPathWithZipOption(ctx context.Context, path string, keepZipIntact bool)
 	case info.Mode().IsRegular():
 		err = l.loadFile(ctx, path, keepZipIntact)
 	case info.IsDir():
-		err = l.pack(ctx, func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) })
+		err = userPackCache().pack(ctx, l, path, "directory", func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) })
 	default:
 		err = refused("the path is neither a file nor a directory")
-	}
-	if err == nil {
-		err = l.computeDigest(ctx)
-	}
-	if err == nil {
-		l.tree, err = dryRunUnpack(ctx, l.file, "", Limits{})
 	}
 	return l, err
 }
 
-// PackTar makes a package of the tar that write produces. Close the package when done.
-func PackTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*LocalPackage, error) {
-	l := &LocalPackage{Name: name}
-	err := l.pack(ctx, write)
-	if err == nil {
-		err = l.computeDigest(ctx)
-	}
-	if err == nil {
-		err = ValidatePackage(ctx, l.file, "", Limits{})
-	}
-	if err != nil {
+// TarWriter writes a source as a tar. The result must depend only on the source's files, and not on .git at its top.
+type TarWriter func(context.Context, io.Writer) error
+
+// PackTar makes a package of the tar that write produces from the file or directory at path. It does not call write if the
+// cache has that package. Close the package when done.
+func PackTar(ctx context.Context, path string, write TarWriter) (*LocalPackage, error) {
+	abs, _ := filepath.Abs(path) // an error is harmless: the absolute path only names the package
+	l := &LocalPackage{Name: filepath.Base(abs)}
+	if err := userPackCache().pack(ctx, l, path, "app files", write); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
@@ -89,6 +82,8 @@ func PackTar(ctx context.Context, name string, write func(context.Context, io.Wr
 func OpenFileAsPackage(ctx context.Context, path string) (*LocalPackage, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a file")
+	} else if limit := (Limits{}).withDefaults().Package; err == nil && info.Size() > limit {
+		return nil, tooLarge(limit)
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -125,13 +120,13 @@ func (l *LocalPackage) loadFile(ctx context.Context, path string, keepZipIntact 
 
 	if form != formatPlain && (form != formatZip || !keepZipIntact || zipHasEntry(path, l.Name)) {
 		l.file = f
-		return nil
+		return l.inspect(ctx, Limits{})
 	}
 
 	if err := f.Close(); err != nil {
 		return err
 	}
-	return l.pack(ctx, func(ctx context.Context, w io.Writer) error { return packFile(ctx, w, path, l.Name) })
+	return userPackCache().pack(ctx, l, path, "program", func(ctx context.Context, w io.Writer) error { return packFile(ctx, w, path, l.Name) })
 }
 
 // checkNotNamedAsArchive refuses a file that is named like an archive but is not one, because packing it as a program
@@ -146,14 +141,39 @@ func checkNotNamedAsArchive(name string) error {
 }
 
 // pack compresses the tar that write produces into a temporary file.
-func (l *LocalPackage) pack(ctx context.Context, write func(context.Context, io.Writer) error) error {
+func (l *LocalPackage) pack(ctx context.Context, write TarWriter, lim Limits) error {
 	f, err := os.CreateTemp("", "ganglion-package-")
 	if err != nil {
 		return err
 	}
 	l.file, l.temp = f, true
-	z := newGzipWriter(f)
-	return errors.Join(write(ctx, z), z.Close())
+	z := newGzipWriter(&cappedWriter{w: f, limit: lim.Package})
+	if err := cmp.Or(write(ctx, z), z.Close()); err != nil {
+		return err
+	}
+	return l.inspect(ctx, lim)
+}
+
+// cappedWriter refuses a package as soon as it has passed the limit.
+type cappedWriter struct {
+	w              io.Writer
+	written, limit int64
+}
+
+func (c *cappedWriter) Write(p []byte) (int, error) {
+	if c.written += int64(len(p)); c.written > c.limit {
+		return 0, tooLarge(c.limit)
+	}
+	return c.w.Write(p)
+}
+
+// inspect lists the files of the package, and refuses it if hosts would. The dry run comes first, because it refuses a
+// large archive unread.
+func (l *LocalPackage) inspect(ctx context.Context, lim Limits) (err error) {
+	if l.tree, err = dryRunUnpack(ctx, l.file, "", lim); err != nil {
+		return err
+	}
+	return l.computeDigest(ctx)
 }
 
 func (l *LocalPackage) computeDigest(ctx context.Context) error {

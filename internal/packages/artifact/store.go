@@ -263,7 +263,10 @@ type PutOptions struct {
 // Put stores a package and returns its digest. It is durable when Put returns, and
 // invisible before. Putting an existing package costs only the reading.
 func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, error) {
-	if opt.Size > 0 && opt.Size <= s.cfg.Limits.Package {
+	if opt.Size > s.cfg.Limits.Package {
+		return "", fmt.Errorf("store package: %w", tooLarge(s.cfg.Limits.Package))
+	}
+	if opt.Size > 0 {
 		if err := s.disk.checkSpace(ctx, opt.Size); err != nil {
 			return "", fmt.Errorf("store package: %w", err)
 		}
@@ -279,7 +282,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	sum := newChunker()
 	n, err := s.receive(ctx, f, sum, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
 	if err == nil && n > s.cfg.Limits.Package {
-		err = refused("larger than %s", bytesize.Binary(s.cfg.Limits.Package))
+		err = tooLarge(s.cfg.Limits.Package)
 	}
 	if err == nil && n == 0 {
 		err = refused("the package is empty")

@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/bootclock"
-	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
@@ -219,7 +218,7 @@ func dryRunUnpack(ctx context.Context, f *os.File, singleFileName string, lim Li
 	}
 	lim = lim.withDefaults()
 	if info.Size() > lim.Package {
-		return nil, refused("larger than %s", bytesize.Binary(lim.Package))
+		return nil, tooLarge(lim.Package)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return nil, err
