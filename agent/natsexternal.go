@@ -5,13 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/nats-io/nkeys"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -23,7 +23,7 @@ func (c *Config) checkNATS() (err error) {
 	if c.natsTLS, err = readCAs(c.NATSCA); err != nil || c.NATSCreds == "" {
 		return err
 	}
-	text, err := os.ReadFile(c.NATSCreds)
+	text, err := readlimit.File(c.NATSCreds, readlimit.Credentials)
 	if err != nil {
 		return fmt.Errorf("nats_creds: %w", err)
 	}
@@ -39,7 +39,7 @@ func readCAs(path string) (*tls.Config, error) {
 	if path == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := readlimit.File(path, readlimit.Credentials)
 	if err != nil {
 		return nil, fmt.Errorf("nats_ca: %w", err)
 	}

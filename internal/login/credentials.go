@@ -6,9 +6,9 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"path/filepath"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
 )
@@ -41,7 +41,7 @@ func (e AgentEndpoint) Identity() (*trust.Identity, error) {
 		if path == "" {
 			return nil, fmt.Errorf("connect agent %s: %s is not set; https needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA, or ganglion login", addr, key)
 		}
-		b, err := os.ReadFile(path)
+		b, err := readlimit.File(path, readlimit.Credentials)
 		if err != nil {
 			return nil, fmt.Errorf("connect agent %s: %s: %w", addr, key, err)
 		}

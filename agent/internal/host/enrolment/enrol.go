@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/host/address"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -113,7 +113,7 @@ func seedIsOwnAddressHint(seed string, localAddrs []netip.Addr, err error) strin
 
 // ReadToken reads a token file.
 func ReadToken(path string) (string, error) {
-	b, err := os.ReadFile(path)
+	b, err := readlimit.File(path, readlimit.Credentials)
 	if err != nil {
 		return "", fmt.Errorf("read token_file: %w", err)
 	}

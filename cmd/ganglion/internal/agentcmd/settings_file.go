@@ -15,6 +15,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
@@ -38,7 +39,7 @@ func readConfigFile(path string, mustExist bool) (settingValues, error) {
 	if info.IsDir() || info.Size() > maxConfig {
 		return nil, fmt.Errorf("read configuration %s: want a file of at most %d bytes", path, maxConfig)
 	}
-	src, err := os.ReadFile(path)
+	src, err := readlimit.File(path, maxConfig)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}

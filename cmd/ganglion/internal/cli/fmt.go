@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +13,9 @@ import (
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 )
@@ -82,9 +83,9 @@ func hclFiles(path string) ([]string, error) {
 func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 	var src []byte
 	if name == "-" {
-		src, err = io.ReadAll(c.stdin())
+		src, err = readlimit.All(c.stdin(), "standard input", intent.MaxIntents)
 	} else {
-		src, err = os.ReadFile(name)
+		src, err = readlimit.File(name, intent.MaxIntents)
 	}
 	if err != nil {
 		return false, usagef("format: %w", err)

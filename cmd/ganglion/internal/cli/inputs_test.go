@@ -132,3 +132,52 @@ func TestUppercaseHCLExtensionAndDecimalCountInJSONAreAccepted(t *testing.T) {
 		t.Errorf("the JSON has %+v: %v", in, err)
 	}
 }
+
+// The files are sparse. A command that read one would run out of memory or time.
+func TestHugeInputIsRefusedUnread(t *testing.T) {
+	dir := t.TempDir()
+	sparse := func(name, head string) string {
+		path := writeFile(t, filepath.Join(dir, name), head)
+		if err := os.Truncate(path, 17<<30); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	if err := os.Mkdir(filepath.Join(dir, "site"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	huge, archive := sparse("site/huge", "x"), sparse("huge.tgz", "\x1f\x8b")
+	declare := func(name, body string) string {
+		return writeFile(t, filepath.Join(dir, name), "app \"web\" {\n run {\n command = [\"/bin/true\"]\n"+body+"\n}\n}\n")
+	}
+
+	f := newFakeAgent(t)
+	for _, c := range []struct {
+		want string
+		args []string
+	}{
+		{"larger than 16 GiB", []string{"validate", declare("dir.hcl", `artifact = "./site"`)}},
+		{"larger than 16 GiB", []string{"validate", declare("file.hcl", "}\nfile \"data\" {\n source = \"./site\"")}},
+		{"larger than 16 GiB", []string{"artifact", "push", huge}},
+		{"larger than 4 GiB", []string{"artifact", "push", archive}},
+		{"larger than 4 GiB", []string{"upgrade", huge}},
+		{"more than 1 MiB", []string{"fmt", huge}},
+		{"more than 1 MiB", []string{"fmt", "/dev/zero"}},
+		{"more than 4 MiB", []string{"join", "h1", "--token-file", huge}},
+		{"more than 4 MiB", []string{"login", "127.0.0.1:1", "--token-file", huge}},
+		{"more than 4 MiB", []string{"recover", "--from", dir, "--password-file", huge}},
+		{"more than 64 KiB", []string{"artifact", "trust", "key", huge}},
+	} {
+		if r := f.run(c.args...); r.code == 0 || !strings.Contains(r.firstLine(), c.want) {
+			t.Errorf("%q: %+v, want %q", c.args, r, c.want)
+		}
+	}
+
+	if r := (invocation{stdin: strings.Repeat("\n", 2<<20)}).run(t, "fmt", "-"); r.code == 0 || !strings.Contains(r.errs, "standard input: it has more than") {
+		t.Errorf("fmt -: %d, %q", r.code, r.errs)
+	}
+	env := map[string]string{"GANGLION_ADDR": "https://127.0.0.1:1", "GANGLION_CERT": huge, "GANGLION_KEY": huge, "GANGLION_CA": huge}
+	if r := (invocation{env: env}).run(t, "status"); !strings.Contains(r.errs, "more than 4 MiB") {
+		t.Errorf("GANGLION_CERT: %+v", r)
+	}
+}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -126,7 +127,7 @@ func (r *rebuildMeshCmd) planRebuild(ctx context.Context, c *cli) (plan *client.
 func (r *rebuildMeshCmd) readPassword(ctx context.Context, c *cli) (string, error) {
 	named, _ := c.env("RESTIC_PASSWORD_FILE")
 	if file := cmp.Or(r.passwordFile, named); file != "" {
-		text, err := os.ReadFile(file)
+		text, err := readlimit.File(file, readlimit.Credentials)
 		if err != nil {
 			return "", usagef("read the repository's password: %w", err)
 		}

@@ -3,14 +3,13 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/internal/packages/signature"
@@ -119,15 +118,10 @@ func readKeyArg(words []string) (string, error) {
 	if len(words) > 1 {
 		return strings.Join(words, " "), nil
 	}
-	f, err := os.Open(words[0])
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && !strings.HasSuffix(words[0], ".pub"):
+	b, err := readlimit.File(words[0], 64<<10)
+	if errors.Is(err, fs.ErrNotExist) && !strings.HasSuffix(words[0], ".pub") {
 		return words[0], nil
-	case err != nil:
-		return "", err
 	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, 64<<10))
 	return string(textfile.Decode(b)), err
 }
 

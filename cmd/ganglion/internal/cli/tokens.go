@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/readlimit"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/internal/spec/syntax"
 	"github.com/ganglion-mesh/ganglion/internal/trust"
@@ -249,7 +249,7 @@ func readTokenFlags(command, token, file string) (string, error) {
 		return "", usagef("%s: --token and --token-file exclude each other", command)
 	}
 	if file != "" {
-		b, err := os.ReadFile(file)
+		b, err := readlimit.File(file, readlimit.Credentials)
 		if err != nil {
 			return "", usagef("%s: read token: %w", command, err)
 		}
