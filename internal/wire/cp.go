@@ -38,13 +38,15 @@ type CpReader struct {
 	R   io.Reader
 	End api.CpEnd // set once the last frame has been read
 
-	rest []byte
-	err  error
+	frame []byte // the latest frame; the next one reuses its memory
+	rest  []byte
+	err   error
 }
 
 func (c *CpReader) Read(p []byte) (int, error) {
 	if len(c.rest) == 0 && c.err == nil {
-		c.rest, c.err = c.next()
+		c.frame, c.err = c.next()
+		c.rest = c.frame
 	}
 	n := copy(p, c.rest)
 	c.rest = c.rest[n:]
@@ -52,7 +54,7 @@ func (c *CpReader) Read(p []byte) (int, error) {
 }
 
 func (c *CpReader) next() ([]byte, error) {
-	kind, data, err := ReadFrame(c.R)
+	kind, data, err := readFrameInto(c.frame, c.R)
 	switch {
 	case api.CodeOf(err) == api.CodeDenied:
 		return nil, err

@@ -48,7 +48,10 @@ func WriteJSONFrame(w io.Writer, kind byte, v any) error {
 }
 
 // ReadFrame reads one frame. It returns io.EOF if the stream ends between two frames.
-func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
+func ReadFrame(r io.Reader) (kind byte, data []byte, err error) { return readFrameInto(nil, r) }
+
+// readFrameInto is like ReadFrame, and reuses buf if that is large enough.
+func readFrameInto(buf []byte, r io.Reader) (kind byte, data []byte, err error) {
 	var head [5]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return 0, nil, err
@@ -57,7 +60,10 @@ func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
 	if n > MaxFrame {
 		return 0, nil, fmt.Errorf("read frame: %d bytes; at most %d are allowed", n, MaxFrame)
 	}
-	data = make([]byte, n)
+	if data = buf; data == nil || cap(data) < int(n) {
+		data = make([]byte, n)
+	}
+	data = data[:n]
 	if _, err := io.ReadFull(r, data); err != nil {
 		return 0, nil, fmt.Errorf("read frame: %w", io.ErrUnexpectedEOF)
 	}

@@ -212,3 +212,23 @@ func TestFullCopyKeepsOwnersAndModes(t *testing.T) {
 		}
 	}
 }
+
+// A file system that ignores case makes two names of a stream equal.
+func TestLaterFileOfTheSameNameWins(t *testing.T) {
+	var stream bytes.Buffer
+	w := tar.NewWriter(&stream)
+	must(t, w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "d", Mode: 0o755}))
+	for _, text := range []string{"1", "2"} {
+		must(t, w.WriteHeader(&tar.Header{Name: "d/f", Mode: 0o644, Size: 1}))
+		_, err := io.WriteString(w, text)
+		must(t, err)
+	}
+	must(t, w.Close())
+	for _, before := range []tree{{}, {"d": "/"}} {
+		to := before.root(t)
+		must(t, Unpack(bytes.NewReader(stream.Bytes()), to, ".", Options{}))
+		if got := read(t, to); !maps.Equal(got, tree{"d": "/", "d/f": "2"}) {
+			t.Errorf("into %q: %q", before, got)
+		}
+	}
+}

@@ -170,6 +170,12 @@ func (u *unpacker) currentDir() *directory { return u.open[len(u.open)-1] }
 // put creates an entry in the innermost open directory.
 func (u *unpacker) put(name string, h *tar.Header) error {
 	parent := u.currentDir()
+	if parent.hidden && (h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeSymlink) {
+		if err := u.create(name, h); !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+
 	old, err := parent.Lstat(name)
 	switch isDir := h.Typeflag == tar.TypeDir; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
@@ -191,9 +197,6 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 			return err
 		}
 		return u.open[0].Link(h.Linkname, h.Name)
-	}
-	if parent.hidden && err != nil {
-		return u.create(name, h)
 	}
 
 	temp := TempName()
