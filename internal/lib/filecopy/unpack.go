@@ -171,7 +171,7 @@ func (u *unpacker) currentDir() *directory { return u.open[len(u.open)-1] }
 func (u *unpacker) put(name string, h *tar.Header) error {
 	parent := u.currentDir()
 	if parent.hidden && (h.Typeflag == tar.TypeReg || h.Typeflag == tar.TypeSymlink) {
-		if err := u.create(name, h); !errors.Is(err, fs.ErrExist) {
+		if err := u.createFileOrLink(name, h); !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
@@ -200,7 +200,7 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	}
 
 	temp := TempName()
-	if err := u.create(temp, h); err != nil {
+	if err := u.createFileOrLink(temp, h); err != nil {
 		_ = parent.Remove(temp) // the temporary file may not exist
 		return err
 	}
@@ -212,8 +212,8 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	return nil
 }
 
-// create makes a file or a symbolic link in the innermost open directory.
-func (u *unpacker) create(name string, h *tar.Header) error {
+// createFileOrLink makes its entry in the innermost open directory.
+func (u *unpacker) createFileOrLink(name string, h *tar.Header) error {
 	switch parent := u.currentDir(); h.Typeflag {
 	case tar.TypeReg:
 		return u.writeFile(name, h)

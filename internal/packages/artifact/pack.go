@@ -120,7 +120,7 @@ func (l *LocalPackage) loadFile(ctx context.Context, path string, keepZipIntact 
 
 	if form != formatPlain && (form != formatZip || !keepZipIntact || zipHasEntry(path, l.Name)) {
 		l.file = f
-		return l.inspect(ctx, Limits{})
+		return l.checkAndDigest(ctx, Limits{})
 	}
 
 	if err := f.Close(); err != nil {
@@ -151,7 +151,7 @@ func (l *LocalPackage) pack(ctx context.Context, write TarWriter, lim Limits) er
 	if err := cmp.Or(write(ctx, z), z.Close()); err != nil {
 		return err
 	}
-	return l.inspect(ctx, lim)
+	return l.checkAndDigest(ctx, lim)
 }
 
 // cappedWriter refuses a package as soon as it has passed the limit.
@@ -167,9 +167,9 @@ func (c *cappedWriter) Write(p []byte) (int, error) {
 	return c.w.Write(p)
 }
 
-// inspect lists the files of the package, and refuses it if hosts would. The dry run comes first, because it refuses a
+// checkAndDigest lists the files of the package, and refuses it if hosts would. The dry run comes first, because it refuses a
 // large archive unread.
-func (l *LocalPackage) inspect(ctx context.Context, lim Limits) (err error) {
+func (l *LocalPackage) checkAndDigest(ctx context.Context, lim Limits) (err error) {
 	if l.tree, err = dryRunUnpack(ctx, l.file, "", lim); err != nil {
 		return err
 	}

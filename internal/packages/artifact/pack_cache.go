@@ -170,7 +170,7 @@ func (c packCache) store(l *LocalPackage, file, fingerprint string) error {
 	if size > c.maxBytes {
 		return nil
 	}
-	if err := c.makeRoom(size); err != nil {
+	if err := c.freeSpaceFor(size); err != nil {
 		return err
 	}
 	if err := copyToNewFile(file, io.NewSectionReader(l.file, 0, l.Size)); err != nil {
@@ -179,8 +179,8 @@ func (c packCache) store(l *LocalPackage, file, fingerprint string) error {
 	return os.WriteFile(file+metaSuffix, text, 0o600)
 }
 
-// makeRoom removes the files that are too old, and then the least recently used until a new package of this size fits.
-func (c packCache) makeRoom(size int64) error {
+// freeSpaceFor removes the files that are too old, and then the least recently used until a new package of this size fits.
+func (c packCache) freeSpaceFor(size int64) error {
 	entries, err := os.ReadDir(c.dir)
 	var files []fs.FileInfo
 	for _, e := range entries {
