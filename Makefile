@@ -236,7 +236,9 @@ pairs: deps
 	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestRealAgentsKeep' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
+# Before that, 10,000 rounds under a watch of the disk are compared with a full read.
 mirrors: deps
+	$(HEAVY) -count=1 -v -run '^TestWatchedRoundsEqualAFullReadUnderMixedWrites$$' -timeout 0 ./internal/data/transfer -watch-rounds 5000
 	GANGLION_TEST_MIRRORS=50 $(HEAVY) -count=1 -v -run '^TestBackupsOfMirroredDatabasesAreConsistentUnderWrites$$' -timeout 0 ./integration/install
 
 # PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test-all takes 10 MB. It needs 40 GB.
@@ -276,7 +278,7 @@ life: deps deps-compose
 peers: deps-peers
 	$(HEAVY) -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
 
-# Limits under cgroup version 2, WireGuard and an arm64 host, on Debian kernels in an emulator.
+# Limits under cgroup version 2, WireGuard, the disk watch of mirrors and an arm64 host, on Debian kernels in an emulator.
 qemu: deps-qemu
 	$(HEAVY) -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 

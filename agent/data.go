@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/data/proofs"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 	"github.com/ganglion-mesh/ganglion/internal/workload/scratch"
@@ -51,6 +52,7 @@ func (d *dataParts) build(m *meshMember) (err error) {
 		Pause: func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
 			return m.copies.Pause(ctx, ids, limit)
 		},
+		Warn:     func(text string) { m.warnings.Set(troubles.HostFault, "mirrors", text) },
 		Ready:    func(id workload.CopyID) bool { return m.copies.Ready(id) },
 		Selected: func(id workload.CopyID, port string) bool { return m.copies.IsSelectedForTraffic(id, port) },
 		Dump: func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {

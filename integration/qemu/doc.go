@@ -1,4 +1,4 @@
-// Package qemu gives tests a host with a kernel of its own: Debian 13 with systemd, cgroup version 2
+// Package qemu gives tests a host with a kernel of its own: Debian 13 or 12 with systemd, cgroup version 2
 // alone and an ext4 root, under qemu's software emulation. It shows what the kernel of the machine
 // that runs the tests cannot show.
 //

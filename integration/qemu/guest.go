@@ -3,6 +3,7 @@
 package qemu
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ import (
 
 // Options of a guest.
 type Options struct {
+	// Debian is the release that the guest boots, with its kernel; default: Debian13.
+	Debian nspawn.Debian
 	// Packages of Debian that the guest has beyond the image of nspawn, with their services disabled.
 	Packages []string
 	// ARM64 boots ARM64Tree, which takes no Packages.
@@ -68,7 +71,7 @@ func Boot(t testing.TB, opt Options) *Guest {
 		tree = ARM64Tree(t)
 	} else {
 		packages := append([]string{"linux-image-cloud-amd64", "initramfs-tools", "qemu-guest-agent"}, opt.Packages...)
-		tree = nspawn.Prepare(t, nspawn.Options{Debian: nspawn.Debian13, Packages: packages})
+		tree = nspawn.Prepare(t, nspawn.Options{Debian: cmp.Or(opt.Debian, nspawn.Debian13), Packages: packages})
 	}
 
 	g := &Guest{dir: t.TempDir()}

@@ -63,7 +63,9 @@ type Config struct {
 	Repository func(context.Context, state.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.
 	Changed func()
-	Logger  *slog.Logger
+	// Warn raises a warning about this host, which lasts until the agent ends.
+	Warn   func(text string)
+	Logger *slog.Logger
 }
 
 type pauseFunc = func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error)
@@ -75,6 +77,8 @@ type Manager struct {
 
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
+
+	diskWatch *diskWatchGuard
 
 	dirMu sync.Mutex // held while a mirror's directory is moved or deleted; lock it before mu
 
@@ -106,11 +110,13 @@ func parseMirrorKey(s string) (key mirrorKey, ok bool) {
 	return key, err == nil && key.String() == s
 }
 
-// Directories in Config.Dir.
+// Entries of Config.Dir.
 const (
 	mirrorsDir       = "mirrors" // has one transfer.Mirror directory per mirror, named APP.N.ID
 	sentDir          = "senders" // has the work directory of each transfer.Sender, named APP.N.ID.HOLDER
 	backupRecordsDir = "backups" // has the last backups.Record of each local copy, named APP.N.json
+
+	diskWatchOffFile = "disk-watch-off" // see diskWatchGuard
 )
 
 // sweepRetry is the wait before another attempt to remove a directory that is no longer needed.
@@ -119,7 +125,7 @@ const sweepRetry = 20 * time.Second
 // New returns a Manager. It does nothing before Run.
 func New(cfg Config) *Manager {
 	mgr := &Manager{
-		cfg: cfg, wake: make(chan struct{}, 1),
+		cfg: cfg, wake: make(chan struct{}, 1), diskWatch: newDiskWatchGuard(cfg),
 		localMirrors: map[mirrorKey]*localMirror{},
 		senders:      map[string]dirSender{}, groupSnapshots: map[groupSnapshotKey]*groupSnapshot{},
 	}

@@ -112,7 +112,7 @@ func (mgr *Manager) senderFor(name, dir string) (*transfer.Sender, error) {
 	if s, ok := mgr.senders[name]; ok {
 		return s.Sender, nil
 	}
-	opened, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(mgr.cfg.Dir, sentDir, name)})
+	opened, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(mgr.cfg.Dir, sentDir, name), DiskWatch: mgr.diskWatch})
 	if err == nil {
 		mgr.senders[name] = dirSender{opened, dir}
 	}

@@ -25,7 +25,7 @@ func (s *scanPass) isLargeChangingFile(p scanEntry, a attr) bool {
 // tryPostponeChangingFile decides whether to skip a large, frequently written file for now. The final scan, during which the app
 // is paused, has to read such a file anyway. An earlier read helps only if it shortens that pause, by sending changes ahead
 // or warming the page cache, or if a timing is needed. A skipped file is added to the predicted cost of the pause.
-func (s *scanPass) tryPostponeChangingFile(f *os.File, id uint64, a attr) bool {
+func (s *scanPass) tryPostponeChangingFile(f *os.File, p scanEntry, a attr) bool {
 	if free, _, err := freeSpace(f); err != nil || free < a.Size/2 {
 		return false
 	}
@@ -41,10 +41,11 @@ func (s *scanPass) tryPostponeChangingFile(f *os.File, id uint64, a attr) bool {
 		took, ok = s.lastCompareTimes[a.Ino]
 		ok = ok && s.postponedTime+took <= s.capture.MaxPause/2
 	}
-	if !ok || !isMostlyCached(f, a.Size) || !s.mostlyMatchesMirror(f, id, a.Size) {
+	if !ok || !isMostlyCached(f, a.Size) || !s.mostlyMatchesMirror(f, p.old.ID, a.Size) {
 		return false
 	}
 	s.postponedTime += took
+	s.wholeReads.add(p.path, took)
 	return true
 }
 
@@ -54,8 +55,10 @@ func (s *scanPass) sendFileChangesTimed(src *sourceFile, ino uint64, forceMetada
 	warm := s.paused || isMostlyCached(src.File, src.size)
 	begun, spared, ops := time.Now(), s.liveOnlyTime, s.opCount
 	err := s.sendFileChanges(src, forceMetadata)
+	took := time.Since(begun) - (s.liveOnlyTime - spared)
+	s.wholeReads.add(src.path, took)
 	if few := int64(s.opCount-ops) <= 8+src.size/blockSize/8; warm && few && len(s.compareTimes) < maxCompareTimes {
-		s.compareTimes[ino] = time.Since(begun) - (s.liveOnlyTime - spared)
+		s.compareTimes[ino] = took
 	}
 	return err
 }

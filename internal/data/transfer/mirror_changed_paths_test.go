@@ -85,7 +85,10 @@ func (h *heldFiles) release() {
 }
 
 // scribble writes to a mapping through the kernel, which gives an error and no signal if the file has shrunk.
-func scribble(mem []byte) { _, _ = unix.Getrandom(mem[:8], 0) }
+// unix.Getrandom may write from user space.
+func scribble(mem []byte) {
+	_, _, _ = unix.Syscall(unix.SYS_GETRANDOM, uintptr(unsafe.Pointer(&mem[0])), 8, 0)
+}
 
 // writeAsync writes by the kernel's AIO, as InnoDB does. That has no event.
 func writeAsync(f *os.File, data []byte) error {

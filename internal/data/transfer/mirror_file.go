@@ -29,6 +29,7 @@ type sourceFile struct {
 	fresh   bool // the mirror's file must be created anew, not updated in place
 	opened  bool // the opFile message for this file was already emitted
 	closeOp op
+	changed *changedBlocks // the blocks to compare; nil means all
 }
 
 // visitFile sends the changes that bring one regular file of the mirror up to date. It returns the file's ID in the mirror
@@ -37,6 +38,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	defer func(done int64) { s.bytes += a.Used; s.advanceProgress(done + a.Used) }(s.bytes)
 	if p.old.isCurrent(a) {
 		s.recordInode(p, a)
+		s.watchUnchangedFile(p, a)
 		return p.old.ID, nil
 	}
 
@@ -52,7 +54,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	}
 
 	busy := s.isLargeChangingFile(p, before)
-	if busy && !s.isLast && s.tryPostponeChangingFile(f, p.old.ID, before) {
+	if busy && !s.isLast && !s.blocks.trusted() && s.tryPostponeChangingFile(f, p, before) {
 		s.deferToFinalScan(p)
 		return 0, nil
 	}
@@ -64,6 +66,9 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		}
 		src.id = s.mirrorIndex.nextSequence(bContents)
 	}
+	if err := s.selectChangedBlocks(&src, before); err != nil {
+		return 0, err
+	}
 
 	// If the app is paused, keep the pause short: take only a copy-on-write clone of a large file now, and compare the clone
 	// after the app has resumed.
@@ -73,7 +78,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	switch force := !bytes.Equal(e.Meta, p.old.Meta); {
 	case s.paused && clonable && s.tryClone(src):
 		err = s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.closeOp)
-	case busy:
+	case busy && src.changed == nil:
 		err = s.sendFileChangesTimed(&src, before.Ino, force)
 	default:
 		err = s.sendFileChanges(&src, force)
@@ -97,7 +102,7 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	switch { // no early return: the changes were already sent, so the index must record them
 	case err != nil || after.changeStamp() != before.changeStamp():
 		s.deferToFinalScan(p)
-	case mtimeReliable:
+	case mtimeReliable && src.changed == nil: // the next round reads a watched file in full, so no miss can stay
 		e.Have = before.changeStamp()
 	default:
 		s.watch.revisit(p.path)
@@ -208,11 +213,16 @@ func (s *scanPass) emitFileOps(src *sourceFile, list ...op) error {
 // sendChunkChanges sends the blocks of one chunk whose checksums differ from the mirror's. It first hashes the chunk on several
 // cores to find them. It then reads and hashes those blocks again, so that the recorded checksums match exactly the bytes
 // sent.
-func (s *scanPass) sendChunkChanges(src *sourceFile, chunk int64, mirrorSums []byte) (err error) {
+func (s *scanPass) sendChunkChanges(src *sourceFile, chunk int64, mirrorSums []byte) error {
 	n := blocksInChunk(chunk, src.size)
 	sums, known := make([]byte, n*sumSize), mirrorSums != nil && n > runBlocks
+	var only *blockSet
+	if src.changed != nil {
+		only, known = src.changed.inChunk(chunk, mirrorSums), true
+		copy(sums, mirrorSums)
+	}
 	if known {
-		if sums, err = s.hasher.hashChunk(s.ctx, src.File, chunk, src.size); err != nil {
+		if err := s.hasher.updateSums(s.ctx, src.File, chunk, src.size, sums, only); err != nil {
 			return &fs.PathError{Op: "read", Path: src.path, Err: err}
 		}
 	}

@@ -37,6 +37,10 @@ type roundSender struct {
 	walkCost     time.Duration // duration of the last full pass, without the time for reading files
 	compareTimes compareTimes
 
+	blocks          *blockWatch
+	triedBlockWatch bool
+	slowestReads    wholeReads // of the pass in which they took longest
+
 	waiting   atomic.Bool  // waiting for other directories that are to be snapshotted at the same instant
 	ticks     atomic.Int64 // activity counter, by which keepAlive detects that the round is making progress
 	doneBytes atomic.Int64 // progress to report: the most bytes that any scan has covered so far
@@ -44,6 +48,7 @@ type roundSender struct {
 
 func (u *roundSender) close() {
 	u.stopWatchingFiles()
+	u.stopWatchingBlocks()
 	if u.mirrorIndex != nil {
 		u.mirrorIndex.close()
 	}
@@ -119,6 +124,7 @@ func (u *roundSender) run(ctx context.Context) (res roundResult, err error) {
 	}
 
 	res, changed, err := u.runPasses(ctx)
+	u.lastSlowestReads = u.slowestReads
 	if u.lastCompareTimes = nil; err != nil {
 		return res, err
 	}
@@ -189,6 +195,7 @@ func (u *roundSender) runPasses(ctx context.Context) (res roundResult, changed b
 
 	u.canClone = supportsClone(u.cfg.Work)
 	limit := u.capture.MaxPause
+	u.tryWatchBlocks(ctx, u.lastSlowestReads)
 	for n := 1; ; n++ {
 		s := &scanPass{roundSender: u, ctx: ctx, out: u.wire, only: u.pathsToScanWhileAppRuns()}
 		begun := time.Now()
@@ -205,6 +212,7 @@ func (u *roundSender) runPasses(ctx context.Context) (res roundResult, changed b
 		} else if !u.watch.sawAllChanges() {
 			predictedPause += u.walkCost
 		}
+		predictedPause += s.reviewBlockWatch()
 
 		if n == 1 {
 			if anyChanged, err := u.awaitOtherRounds(ctx, changed); err != nil || !anyChanged {
@@ -214,6 +222,8 @@ func (u *roundSender) runPasses(ctx context.Context) (res roundResult, changed b
 		}
 
 		switch {
+		case u.tryWatchBlocks(ctx, s.wholeReads):
+		case u.blocks.wantsAnotherPass():
 		// That was a full scan, but the final scan will visit only changed paths. Run one such scan first, to estimate how
 		// long the app must be paused.
 		case s.only == nil && u.watch.sawAllChanges() && n <= maxLivePasses:
@@ -275,6 +285,7 @@ func (u *roundSender) runFinalScan(ctx context.Context, predictedPause time.Dura
 
 	// The app is running again, so the slow work can now be done. Send the changes that were buffered during the pause, and
 	// then those in the copy-on-write clones of large files.
+	u.stopWatchingBlocks()
 	if u.stopWatchingFiles(); u.capture.Relabel != nil {
 		if res.Label, err = u.capture.Relabel(); err != nil {
 			return res, err
@@ -307,16 +318,23 @@ func (u *roundSender) pauseAppAndScan(ctx context.Context, s *scanPass, predicte
 	defer cancel()
 	stop := onCancel(s.ctx, func() { _ = resume() }) // resume runs only once, and its later call below returns the error
 
-	// The estimate of the pause assumed that only changed paths need scanning. If a full scan turns out to be necessary and
-	// would exceed MaxPause, resume the app and give up at once.
-	quick := u.watch.sawAllChanges()
-	if s.only = u.pathsToScanWhileAppPaused(p.Pids); quick && s.only == nil && !shouldAttemptPause(predictedPause+u.walkCost, limit, u.exceededLimit) {
+	// The estimate of the pause assumed that only changed paths and blocks need reading. If more turns out to be necessary
+	// and would exceed MaxPause, resume the app and give up at once.
+	needed, quick := predictedPause, u.watch.sawAllChanges()
+	if s.only = u.pathsToScanWhileAppPaused(p.Pids); quick && s.only == nil {
+		needed += u.walkCost
+	}
+	if u.blocks != nil && u.blocks.proveByTestWrite() != nil {
+		needed += u.blocks.wholeReadTime
+	}
+	if needed > predictedPause && !shouldAttemptPause(needed, limit, u.exceededLimit) {
 		stop()
 		_ = resume() // ignore this error, because another one is returned below
-		return res, &PauseError{Limit: limit, Needed: predictedPause + u.walkCost}
+		return res, &PauseError{Limit: limit, Needed: needed}
 	}
 
 	err = s.run()
+	u.lastPauseFlush = s.flushTime
 	stop()
 	late, scanned := s.ctx.Err() != nil, time.Since(begun)
 	resumed := resume()

@@ -37,6 +37,8 @@ type scanPass struct {
 	liveOnlyTime  time.Duration // time spent on sending, flushing and the like; left out of the pause estimate
 	fileTime      time.Duration // time spent on files that were not known to be up to date in the mirror
 	postponedTime time.Duration // estimated time to read the large files that were left for the final scan
+	flushTime     time.Duration // time spent on flushing the files whose blocks are watched
+	wholeReads    wholeReads    // the large changing files that were read in full, or left for the final scan
 	toClone       int           // number of large files of which the final scan must take a reflink copy
 	visited       int           // number of entries visited
 	// The first path found for each hard-linked inode. Entries beyond a memory limit are stored in the on-disk index
@@ -72,6 +74,11 @@ type scanEntry struct {
 func (s *scanPass) run() error {
 	s.primaryLinks, s.begun = map[inode]primaryHardLink{}, time.Now().UnixNano()
 	s.mirrorIndex.dropBucket(bNames)
+	defer func() {
+		if s.wholeReads.took > s.slowestReads.took {
+			s.slowestReads = s.wholeReads
+		}
+	}()
 	key := entryKey(0, ".")
 	if err := s.visitDir(scanEntry{int(s.top.Fd()), ".", ".", key, s.mirrorIndex.entry(key), s.only}); err != nil {
 		return err

@@ -26,6 +26,8 @@ type SenderConfig struct {
 	// on the same file system. It may be deleted between rounds; the index is then rebuilt from a listing of the mirror's
 	// files.
 	Work string
+	// DiskWatch lets rounds watch the disk, so that a pause reads only the written blocks of large files. It may be nil.
+	DiskWatch DiskWatchGuard
 }
 
 // SnapshotOptions configures how one round takes a consistent snapshot of the tree.
@@ -55,21 +57,26 @@ type SnapshotOptions struct {
 // Sender runs on the home, and serves the rounds of one Mirror on another host. It keeps no file open between
 // rounds.
 type Sender struct {
-	cfg               SenderConfig
-	boot              string
-	granularity       time.Duration
-	maxNames          int
-	maxWrites         int
-	auditBatchBytes   int64
-	minEntriesToWatch int
-	bytesRead         atomic.Int64 // bytes of file content read, over all rounds
-	totalBytes        atomic.Int64 // disk space of the tree's files, as last measured
+	cfg                SenderConfig
+	boot               string
+	granularity        time.Duration
+	maxNames           int
+	maxWrites          int
+	auditBatchBytes    int64
+	minEntriesToWatch  int
+	minReadTimeToWatch time.Duration
+	auditOneIn         int64
+	diskWatchHook      func(*diskWatch) // lets tests disturb a new watch
+	bytesRead          atomic.Int64     // bytes of file content read, over all rounds
+	totalBytes         atomic.Int64     // disk space of the tree's files, as last measured
 
 	serving            sync.Mutex    // held during a round; it guards the fields down to mu
 	emptiedDuringRound []string      // volumes that made an earlier round fail by becoming empty while it ran
 	exceededLimit      time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
 	entryCount         int           // number of entries in the tree at the last full pass
 	lastCompareTimes   compareTimes  // how long large, changing files took to read in the last round; nil if it failed
+	lastSlowestReads   wholeReads    // roundSender.slowestReads of the last round
+	lastPauseFlush     time.Duration // scanPass.flushTime of the last pause, for benchmarks
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // cancels the newest request
@@ -93,6 +100,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	return &Sender{
 		cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites,
 		auditBatchBytes: auditBatchBytes, minEntriesToWatch: minEntriesToWatch, cancel: func(error) {},
+		minReadTimeToWatch: minReadTimeToWatch, auditOneIn: auditOneIn, diskWatchHook: func(*diskWatch) {},
 	}, nil
 }
 

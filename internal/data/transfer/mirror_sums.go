@@ -3,6 +3,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -67,8 +68,13 @@ func blocksInChunk(chunk, size int64) int64 {
 
 // hashChunk returns the sums of the blocks of a chunk. It uses several cores.
 func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int64) ([]byte, error) {
+	sums := make([]byte, blocksInChunk(chunk, size)*sumSize)
+	return sums, h.updateSums(ctx, f, chunk, size, sums, nil)
+}
+
+// updateSums is hashChunk for the selected blocks, or for all if only is nil. It leaves the other sums as they are.
+func (h *blockHasher) updateSums(ctx context.Context, f *os.File, chunk, size int64, sums []byte, only *blockSet) error {
 	n := blocksInChunk(chunk, size)
-	sums := make([]byte, n*sumSize)
 	var next atomic.Int64
 	work := func(core int) error {
 		for ctx.Err() == nil {
@@ -77,6 +83,9 @@ func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int
 				return nil
 			}
 			for i := first; i < min(first+runBlocks, n); i++ {
+				if only != nil && !only[i] {
+					continue
+				}
 				_, sum, err := h.hashBlock(core, f, chunk*chunkSize+i*blockSize, size)
 				if err != nil {
 					return err
@@ -94,13 +103,7 @@ func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int
 	}
 	errs[0] = work(0)
 	others.Wait()
-
-	for _, err := range errs {
-		if err != nil {
-			return nil, err
-		}
-	}
-	return sums, nil
+	return cmp.Or(errs[:]...)
 }
 
 // nextDataChunk skips the holes in a sparse file. It returns the first chunk that contains data, searching from startChunk
