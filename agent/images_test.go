@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/packages"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
+	"github.com/ganglion-mesh/ganglion/internal/spec"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
@@ -147,6 +148,12 @@ func imageChecks(t *testing.T, leader, h *host) {
 	}
 	failsWith(t, checkImage(t, h.Client, h.storeImage(t, "shop", layerWith(t, "../outside"))), api.CodeInvalid, "../outside")
 	failsWith(t, checkImage(t, h.Client, h.storeImage(t, "shop", bytes.Repeat([]byte("no tar"), 200))), api.CodeInvalid, "layer")
+	for name, want := range map[string]bool{"inside": true, "../outside": false} {
+		layer := spec.ImageLayers(h.storeImage(t, "shop", layerWith(t, name)).Run.Layers)[0]
+		if err := h.Post(t.Context(), "/v1/images/"+layer+"/check", nil, api.ImageCheck{Layer: true}, nil); (err == nil) != want {
+			t.Errorf("a layer with %s: %v", name, err)
+		}
+	}
 	good.Run.Layers = nil
 	failsWith(t, h.tryApply(t, good), api.CodeInvalid, "app.shop.run.image")
 }

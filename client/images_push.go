@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -23,6 +24,8 @@ import (
 type imagePush struct {
 	client *Client
 	inMesh map[string]bool // the packages that some host has; nil until it is first needed
+
+	checking sync.WaitGroup // checks layers while the next ones are uploaded
 }
 
 // push uploads all resolved images to the mesh, and has the agent check each one.
@@ -72,6 +75,7 @@ func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
 // also been replicated to enough hosts.
 func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	defer p.client.showProgress("")
+	defer p.checking.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -115,6 +119,14 @@ func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []im
 		}
 	}
 
+	toCheck := make(chan imagePart, len(parts))
+	defer close(toCheck)
+	p.checking.Go(func() {
+		for part := range toCheck { // checkImage repeats each error, and an agent of 0.6 cannot check a single layer
+			_, _ = post[api.ImageChecked](ctx, p.client, "/v1/images/"+part.Digest+"/check", nil, api.ImageCheck{Layer: true})
+		}
+	})
+
 	lacks := func(part imagePart) bool { return im.source != nil && !p.inMesh[part.Digest] }
 	report := slices.ContainsFunc(parts[:len(parts)-1], lacks)
 	for _, part := range parts {
@@ -124,6 +136,9 @@ func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []im
 				return 0, 0, err
 			}
 			p.inMesh[part.Digest], outcome, n = true, "sent", part.Size
+			if part.Digest != im.digest && part != parts[len(parts)-2] { // checkImage follows the last layer at once
+				toCheck <- part
+			}
 		}
 		if uploaded <- part; part.Digest == im.digest {
 			break

@@ -38,6 +38,8 @@ type ImageContent struct {
 // ImageCheck is the body of POST /v1/images/{digest}/check.
 type ImageCheck struct {
 	Apps []intent.App `json:"apps,omitempty"` // the apps that will run the image; without any, only its layers are checked
+	// Layer says that the digest names one layer on this host. Its check is then done while the next layers are uploaded.
+	Layer bool `json:"layer,omitempty"`
 }
 
 // ImageChecked is the answer of POST /v1/images/{digest}/check, unless the check has failed.

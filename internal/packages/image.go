@@ -1,11 +1,14 @@
 package packages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/bytesize"
 	"github.com/ganglion-mesh/ganglion/internal/packages/artifact"
@@ -33,8 +36,9 @@ func (j *fetchJob) unpackImage(ctx context.Context) error {
 	return err
 }
 
-// unpackLayers unpacks each layer as soon as it is fetched and verified, and fetches the next ones meanwhile. While a fetch
-// runs, the job's state shows the progress of that fetch.
+// unpackLayers unpacks each layer as soon as it is fetched and verified, and fetches the next ones meanwhile. Each layer
+// has a directory of its own, so their order does not matter here. The job's state shows the progress of the fetch while one runs,
+// and then that of the lowest unfinished layer.
 func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error {
 	s := j.manager.cfg.Store.Images
 	var fetcher sync.WaitGroup
@@ -60,21 +64,41 @@ func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error
 		}
 	})
 
-	for i, l := range layers {
-		if err := <-fetched; err != nil {
-			return err
-		}
-		d := artifact.Digest(l.Digest)
-		_, err := s.UnpackLayer(ctx, d, func(done int64) {
-			if !fetching.Load() {
-				j.setProgress("unpacking " + imageProgress(j.ref.Digest, layers, i, done))
+	unpacking, unpackCtx := errgroup.WithContext(ctx)
+	unpacking.SetLimit(artifact.LayersAtOnce)
+	unpacked := make([]atomic.Bool, len(layers))
+	isLowestUnfinished := func(i int) bool {
+		for lower := range i {
+			if !unpacked[lower].Load() {
+				return false
 			}
-		})
-		if err != nil {
-			return fmt.Errorf("unpack image %s: layer %d of %d, %s: %w", j.ref.Digest.Short(), i+1, len(layers), d.Short(), err)
 		}
+		return true
 	}
-	return nil
+	for i, l := range layers {
+		select {
+		case err := <-fetched:
+			if err != nil {
+				return cmp.Or(unpacking.Wait(), err)
+			}
+		case <-unpackCtx.Done():
+			return cmp.Or(unpacking.Wait(), ctx.Err())
+		}
+		unpacking.Go(func() error {
+			d := artifact.Digest(l.Digest)
+			_, err := s.UnpackLayer(unpackCtx, d, func(done int64) {
+				if !fetching.Load() && isLowestUnfinished(i) {
+					j.setProgress("unpacking " + imageProgress(j.ref.Digest, layers, i, done))
+				}
+			})
+			if err != nil {
+				return fmt.Errorf("unpack image %s: layer %d of %d, %s: %w", j.ref.Digest.Short(), i+1, len(layers), d.Short(), err)
+			}
+			unpacked[i].Store(true)
+			return nil
+		})
+	}
+	return unpacking.Wait()
 }
 
 // imageProgress formats a progress message for an image, in bytes over all its layers. Earlier layers count as complete, and

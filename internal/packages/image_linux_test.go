@@ -3,8 +3,11 @@ package packages
 import (
 	"context"
 	"io"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -56,6 +59,38 @@ func TestLayersAreUnpackedDuringTheFetch(t *testing.T) {
 	}
 	close(other.release)
 	r.await(run, "ready", func(s State) bool { return s.Ready })
+}
+
+func TestUpperLayerIsUnpackedBesideTheLowerOneAndStillCoversIt(t *testing.T) {
+	tiertest.NeedRoot(t, "to unpack an image")
+	r := newRig(t)
+	_, lower := imageOf(t, r.store, "a")
+	_, upper := imageOf(t, r.other.store, "b")
+	layers := []image.Layer{{Digest: string(lower), Size: 9 << 20}, {Digest: string(upper), Size: 9 << 20}}
+	content, err := image.Image{Platforms: []image.Platform{{Arch: runtime.GOARCH, Layers: layers}}}.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	im := put(t, r.other.store, string(content))
+
+	var slow sync.WaitGroup
+	defer slow.Wait()
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	begun := make(chan struct{})
+	hold := sync.OnceFunc(func() { close(begun); <-held.Done() })
+	slow.Go(func() { r.store.Images.UnpackLayer(t.Context(), lower, func(int64) { hold() }) })
+	<-begun
+
+	run := intent.Run{Image: "shop", Digest: string(im)}
+	r.await(run, "asked for", func(State) bool { return true })
+	waittest.Until(t, "the upper layer is unpacked", func() bool { return r.store.Images.IsLayerUnpacked(upper) })
+	release()
+	r.await(run, "ready", func(s State) bool { return s.Ready })
+	dir, _ := r.store.Images.Dir(im)
+	if text, err := os.ReadFile(filepath.Join(dir, image.RootDir, "app")); err != nil || text[0] != 'b' {
+		t.Errorf("the file has %.5q: %v", text, err)
+	}
 }
 
 func TestImageProgressCountsAllLayers(t *testing.T) {

@@ -2,10 +2,13 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/state"
@@ -116,23 +119,43 @@ func (ctl *Control) checkImage(ctx context.Context, tx *transaction, req Named[a
 	if err != nil {
 		return api.ImageChecked{}, err
 	}
+	if req.Body.Layer {
+		_, err := ctl.cfg.Artifacts.Images.ListLayer(ctx, d)
+		return api.ImageChecked{}, artifactError(err)
+	}
 	im, err := ctl.fetchImage(ctx, d)
 	if err != nil {
 		return api.ImageChecked{}, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, fetchWait)
+	if checked, err := ctl.fetchAndListLayers(ctx, im); err != nil || checked.Waiting != "" {
+		return checked, artifactError(err)
+	}
+	return api.ImageChecked{}, ctl.checkImageForApps(ctx, im, req.Body.Apps)
+}
+
+// fetchAndListLayers lists each layer of an image as soon as this host has it. It waits at most fetchWait for layers. Errors in
+// the content of a layer are left to the file tree, which names the layer's place in the image.
+func (ctl *Control) fetchAndListLayers(ctx context.Context, im image.Image) (api.ImageChecked, error) {
+	fetching, cancel := context.WithTimeout(ctx, fetchWait)
 	defer cancel()
+	var listing errgroup.Group
 	for _, layer := range spec.ImageLayers(im.Layers()) {
-		if ctl.cfg.Artifacts.Images.HasLayerFileList(artifact.Digest(layer)) {
+		d := artifact.Digest(layer)
+		if ctl.cfg.Artifacts.Images.HasLayerFileList(d) {
 			continue
 		}
-		if st := awaitPackage(ctx, ctl.cfg.Packages, artifact.Digest(layer), "", false); !st.Ready {
-			return api.ImageChecked{Waiting: st.Why, Stuck: st.Stuck}, nil
+		if st := awaitPackage(fetching, ctl.cfg.Packages, d, "", false); !st.Ready {
+			return api.ImageChecked{Waiting: st.Why, Stuck: st.Stuck}, listing.Wait()
 		}
+		listing.Go(func() error {
+			if _, err := ctl.cfg.Artifacts.Images.ListLayer(ctx, d); errors.Is(err, artifact.ErrCorrupt) { // the layer is removed now
+				return fmt.Errorf("layer %s: %w", d.Short(), err)
+			}
+			return nil
+		})
 	}
-
-	return api.ImageChecked{}, ctl.checkImageForApps(ctx, im, req.Body.Apps)
+	return api.ImageChecked{}, listing.Wait()
 }
 
 func (ctl *Control) checkImageForApps(ctx context.Context, im image.Image, apps []intent.App) error {

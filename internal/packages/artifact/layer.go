@@ -29,10 +29,14 @@ const (
 	fileListing = "listing" // file with a layer's entries in CBOR, followed by the SHA-256 of those bytes
 )
 
+// LayersAtOnce is how many layers are listed, and how many of one image are unpacked, at a time.
+const LayersAtOnce = 2
+
 // Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
 type Images struct {
 	store    *Store
-	building sync.Map // maps each directory being built to a channel that is closed when that ends
+	listing  chan struct{} // has a slot for each layer that is being listed
+	building sync.Map      // maps each directory being built to a channel that is closed when that ends
 }
 
 // Read reads and decodes the description of the image d from the store.
@@ -67,13 +71,24 @@ func (images *Images) HasLayerFileList(d Digest) bool {
 // FileTree returns the file tree of an image's platform, whose layers must be in the store. It unpacks nothing, and reads
 // each layer only the first time.
 func (images *Images) FileTree(ctx context.Context, p image.Platform) (*image.Tree, error) {
-	t, _, err := images.applyLayers(p, func(d Digest) (string, error) {
-		if dir, ok := images.treeDir(d, suffixLayer); ok {
-			return dir, nil
-		}
-		return images.ensureUnpackedDir(ctx, d, suffixList, func(temp string) (int64, error) { return images.scanLayer(ctx, d, temp, func(int64) {}, nil) })
-	})
+	t, _, err := images.applyLayers(p, func(d Digest) (string, error) { return images.ListLayer(ctx, d) })
 	return t, err
+}
+
+// ListLayer lists the files of a stored layer, unless that is already done, and returns the directory with the list.
+func (images *Images) ListLayer(ctx context.Context, d Digest) (string, error) {
+	if dir, ok := images.treeDir(d, suffixLayer); ok {
+		return dir, nil
+	}
+	return images.ensureUnpackedDir(ctx, d, suffixList, func(temp string) (int64, error) {
+		select {
+		case images.listing <- struct{}{}:
+			defer func() { <-images.listing }()
+			return images.scanLayer(ctx, d, temp, func(int64) {}, nil)
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+	})
 }
 
 // applyLayers builds an image's file tree from the listings of its layers. dirOf returns the directory with a layer's listing.

@@ -128,7 +128,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, freeUpSpace: cfg.MakeRoom}, entries: index{}, grants: map[string][]Grant{}}
-	s.Images = &Images{store: s}
+	s.Images = &Images{store: s, listing: make(chan struct{}, LayersAtOnce)}
 	s.parts = &partialFetchStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open artifact store: %w", err)

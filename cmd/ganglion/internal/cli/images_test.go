@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 	"unicode"
 
 	"github.com/creack/pty"
@@ -25,6 +26,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/internal/packages/image"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/testkit/waittest"
 )
 
 // tarOf returns a tar of executable files.
@@ -312,4 +314,26 @@ func TestTextFromAnImageIsEscaped(t *testing.T) {
 			run("", "show a")
 		}
 	})
+}
+
+func TestLayerIsCheckedWhileTheNextOneIsUploaded(t *testing.T) {
+	f := imageAgent(t, api.Images{Architectures: []string{runtime.GOARCH}})
+	lower, upper := sumOf(tarOf(map[string]string{"bin/shop": "x"})), sumOf(tarOf(map[string]string{"one": "x"}))
+	checked := make(chan struct{})
+	f.mux.HandleFunc("POST /v1/images/"+lower+"/check", func(w http.ResponseWriter, _ *http.Request) {
+		close(checked)
+		w.WriteHeader(http.StatusBadRequest) // as an agent of 0.6 answers
+	})
+	f.mux.HandleFunc("PUT /v1/artifacts/"+upper, func(w http.ResponseWriter, _ *http.Request) {
+		select {
+		case <-checked:
+		case <-time.After(waittest.Timeout):
+			t.Error("the lower layer was not checked")
+		}
+		fmt.Fprint(w, "{}")
+	})
+	f.applied(imageApp("a", writeFile(t, filepath.Join(t.TempDir(), "shop.tar"), savedImage(t, native(image.Config{}), "one")), ""))
+	if _, body := f.request("/v1/images/" + lower + "/check"); string(body) != `{"layer":true}` {
+		t.Errorf("the check has the body %s", body)
+	}
 }
