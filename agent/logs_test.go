@@ -3,8 +3,13 @@ package agent
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -83,5 +88,55 @@ func TestLogsOfAQuietCopyAreFollowed(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+// Each copy writes several pages, and as many again while the client follows.
+func TestLogsOfSeveralAppsArriveWholeInOneRequest(t *testing.T) {
+	const lines = 60_000
+	hosts, dir := startMesh(t, 2), t.TempDir()
+	if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil { // copies have users of their own
+		t.Fatal(err)
+	}
+	more := filepath.Join(dir, "more")
+	for _, name := range []string{"a", "b"} {
+		app := sleeper(name, 2)
+		app.Run.Command = []string{"sh", "-c", fmt.Sprintf("seq %d; until [ -e %s ]; do sleep 0.1; done; seq %d %d; exec sleep 1000", lines, more, lines+1, 2*lines)}
+		hosts[0].apply(t, app)
+	}
+	waittest.For(t, "the last line of each app's copies", func() error {
+		text, err := readAll(t.Context(), hosts[0].Client, "/v1/logs/a?also=b&tail=2&grep=%5E"+strconv.Itoa(lines))
+		if strings.Count(text, `"data"`) != 4 {
+			return fmt.Errorf("%s, %v", text, err)
+		}
+		return nil
+	})
+
+	ctx, cancel := context.WithTimeout(t.Context(), waittest.Timeout)
+	defer cancel()
+	last, unfinished, total := map[string]int{}, map[string]string{}, 0
+	err := hosts[0].Stream(ctx, "/v1/logs/a", url.Values{"also": {"b"}, "follow": {"true"}}, func(line []byte) bool {
+		var c api.LogChunk
+		if err := json.Unmarshal(line, &c); err != nil || c.Error != "" {
+			t.Fatalf("%s: %v", line, err)
+		}
+		text := unfinished[c.Copy] + c.Data
+		end := strings.LastIndexByte(text, '\n') + 1
+		unfinished[c.Copy] = text[end:]
+		for number := range strings.FieldsSeq(text[:end]) {
+			if last[c.Copy]++; number != strconv.Itoa(last[c.Copy]) {
+				t.Fatalf("line %d of %s is %s", last[c.Copy], c.Copy, number)
+			}
+			total++
+		}
+		if total == 4*lines {
+			if err := os.WriteFile(more, nil, 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return total < 8*lines
+	})
+	if err != nil {
+		t.Errorf("after the lines %v: %v", last, err)
 	}
 }

@@ -171,7 +171,7 @@ func checkSeesOnlyWeb(t *testing.T, h *host, ann *wire.Client) {
 	}
 	for _, path := range []string{
 		"/v1/status?app=hidden", "/v1/intents?name=hidden", "/v1/intents?name=reflex/hidden-rule",
-		"/v1/why/hidden", "/v1/why/h1", "/v1/logs/hidden", "/v1/logs/web2",
+		"/v1/why/hidden", "/v1/why/h1", "/v1/logs/hidden", "/v1/logs/web2", "/v1/logs/web?also=hidden",
 	} {
 		if text, err := readAll(t.Context(), ann, path); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s: %v: %s", path, err, text)

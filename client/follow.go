@@ -40,6 +40,7 @@ type follower[T any] struct {
 	path     string
 	query    url.Values
 	parse    func([]byte) (T, error)
+	onHeader func(http.Header) // optional; gets the header of each answer
 	position streamPosition[T]
 	// past is how far back in time the query reaches. A negative value means the whole history.
 	past time.Duration
@@ -55,7 +56,11 @@ func followStream[T any](ctx context.Context, c *Client, onMissingHosts func([]s
 	return func(yield func(T, error) bool) {
 		conn, _ := c.connection() // streamLines reports the error
 		if conn.remote == nil || !f.query.Has("follow") {
-			streamLines(ctx, c, f.path, f.query, onMissingHosts, f.parse)(yield)
+			if f.onHeader != nil {
+				streamLinesWithHeader(ctx, c, f.path, f.query, f.onHeader, f.parse)(yield)
+			} else {
+				streamLines(ctx, c, f.path, f.query, onMissingHosts, f.parse)(yield)
+			}
 			return
 		}
 		f := f
@@ -114,11 +119,13 @@ func (f *follower[T]) readOnce(ctx context.Context, yield func(T, error) bool) (
 		}
 	}
 
-	head := func(http.Header) {
+	head := func(h http.Header) {
 		if opened { // this callback also runs for the HTTP trailers; ignore those
 			return
 		}
-		opened, f.resumes = true, true
+		if opened, f.resumes = true, true; f.onHeader != nil {
+			f.onHeader(h)
+		}
 		took := time.Since(asked)
 		if tooLate = replays && !f.from.IsZero() && took > f.margin; tooLate { // the agent answered so late that its replay may leave a gap; retry with more margin
 			f.margin = 2 * took

@@ -50,7 +50,7 @@ func (l Local) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[
 	}
 	app, n, _ := strings.Cut(target, "/")
 	route := strings.TrimSuffix("/v1/local/logs/"+url.PathEscape(app)+"/"+url.PathEscape(n), "/")
-	return l.client.streamLogs(ctx, route, o.toQuery(), o)
+	return l.client.streamLogs(ctx, logFollower(route, o.toQuery(), o))
 }
 
 // Runs is Client.Runs for the host's copies.

@@ -59,10 +59,10 @@ func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq
 	}
 	app, copyQuery := splitTarget(target)
 	maps.Copy(query, copyQuery)
-	return c.streamLogs(ctx, "/v1/logs/"+url.PathEscape(app), query, o)
+	return c.streamLogs(ctx, logFollower("/v1/logs/"+url.PathEscape(app), query, o))
 }
 
-func (c *Client) streamLogs(ctx context.Context, path string, query url.Values, o LogOptions) iter.Seq2[api.LogChunk, error] {
+func logFollower(path string, query url.Values, o LogOptions) follower[api.LogChunk] {
 	f := follower[api.LogChunk]{label: "output", path: path, query: query, past: -1, parse: parseChunk}
 	if len(o.filterQuery()) > 0 {
 		f.parse = parseFilteredChunk
@@ -72,6 +72,10 @@ func (c *Client) streamLogs(ctx context.Context, path string, query url.Values, 
 	} else if o.Since > 0 {
 		f.past = o.Since
 	}
+	return f
+}
+
+func (c *Client) streamLogs(ctx context.Context, f follower[api.LogChunk]) iter.Seq2[api.LogChunk, error] {
 	return followStream(ctx, c, nil, f, func() streamPosition[api.LogChunk] { return logPosition{} })
 }
 

@@ -111,6 +111,12 @@ func streamLines[T any](
 			onMissingHosts(hosts)
 		}
 	}
+	return streamLinesWithHeader(ctx, c, path, query, head, parse)
+}
+
+func streamLinesWithHeader[T any](
+	ctx context.Context, c *Client, path string, query url.Values, head func(http.Header), parse func([]byte) (T, error),
+) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		agent, err := c.apiClient()
 		if err == nil { // StreamWithHeader returns nil once yield has returned false

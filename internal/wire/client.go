@@ -126,7 +126,7 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	head(resp.Header)
 
 	sc := bufio.NewScanner(resp.Body)
-	sc.Buffer(make([]byte, 64<<10), MaxReport)
+	sc.Buffer(nil, MaxReport) // a stream that waits, such as one for each copy, holds little
 	for sc.Scan() {
 		if len(sc.Bytes()) > 0 && !line(sc.Bytes()) {
 			return nil

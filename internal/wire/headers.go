@@ -43,5 +43,6 @@ const (
 	HeaderRequest = "Ganglion-Request" // idempotency key of a write
 	HeaderMissing = "Ganglion-Missing" // a host whose part of the answer is missing; may repeat
 	HeaderSeq     = "Ganglion-Seq"     // sequence number after which a stream of one host's events begins
+	HeaderApps    = "Ganglion-Apps"    // for how many apps an answer has logs; an agent of 0.6 ignores ?also=
 	HeaderCursor  = "Ganglion-Cursor"  // the cursor of a status answer, for ?after= of the next request
 )

@@ -46,7 +46,9 @@ func (l *lineWriter) flushAndStopBuffering() bool {
 	return l.rc.Flush() == nil
 }
 
+// putJSON is put for a value. It encodes in a pooled buffer, which only the caller whose turn has come holds.
 func (l *lineWriter) putJSON(v any) bool {
-	b, err := json.Marshal(v)
-	return err == nil && l.put(b)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return json.NewEncoder(l.w).Encode(v) == nil && (l.replay || l.rc.Flush() == nil)
 }

@@ -11,22 +11,22 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/internal/control"
+	"github.com/ganglion-mesh/ganglion/agent/internal/rights"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/data/volumes"
 	"github.com/ganglion-mesh/ganglion/internal/eventlog"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 	"github.com/ganglion-mesh/ganglion/internal/workload"
@@ -54,8 +54,9 @@ const logCursorFormat = "%d,%d"
 // logQuery holds the parameters of a request for output.
 type logQuery struct {
 	output.ReadOptions
-	grep     *regexp.Regexp // nil selects all lines
-	filtered bool           // the value of api.LogChunk.Filtered
+	grep     *linePattern // nil selects all lines
+	page     logPageMeter
+	filtered bool // the value of api.LogChunk.Filtered
 }
 
 // logOptions parses the parameters of a request for output.
@@ -66,12 +67,17 @@ func logOptions(q url.Values) (opt logQuery, err error) {
 			return opt, api.Errorf(api.CodeInvalid, "tail %q: want a number of lines", clip.Text(t))
 		}
 	}
+	if limit := q.Get("limit"); limit != "" {
+		if opt.page.limit, err = strconv.Atoi(limit); err != nil || opt.page.limit < 0 {
+			return opt, api.Errorf(api.CodeInvalid, "limit %q: want a number of bytes", clip.Text(limit))
+		}
+	}
 	filter, err := parseLogFilter(q)
 	if err != nil {
 		return opt, err
 	}
 	opt.Since, opt.Before, opt.grep, opt.filtered = filter.since, filter.until, filter.grep, wantsFilteredChunks(q)
-	if q.Get("after") != "" {
+	if opt.page.after = q.Get("after"); opt.page.after != "" {
 		opt.Tail, opt.Since = 0, time.Time{}
 	}
 	if q.Get("until") != "" {
@@ -119,7 +125,7 @@ func (a *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	out := newLineWriter(w)
 	out.replay = !opt.Follow
-	if err := a.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) }); err != nil {
+	if err := a.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) && opt.page.add(c) }); err != nil {
 		a.log.Debug("stream logs", "copy", id, "error", err)
 	}
 }
@@ -135,7 +141,7 @@ func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt logQ
 	textOf := masked
 	if opt.grep != nil {
 		// The pattern sees only masked text. Otherwise a reader could guess a secret letter by letter.
-		opt.Filter = func(c output.Chunk) []byte { return matchingLines(opt.grep, masked(c)) }
+		opt.Filter = func(c output.Chunk) []byte { return opt.grep.matchingLines(masked(c)) }
 		textOf = func(c output.Chunk) string { return string(c.Data) }
 	}
 
@@ -156,123 +162,95 @@ func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt logQ
 		yield(api.LogChunk{Copy: id.String(), Host: a.self.Name, Error: output.ErrTailTooLarge.Error()})
 		return nil
 	}
-	if errors.Is(err, fs.ErrNotExist) || ctx.Err() != nil {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrClosedPipe) || ctx.Err() != nil {
 		return nil
 	}
 	return err
 }
 
-// locateEvery is the minimum time between two lookups of where an app's copies run, while a client follows their logs.
-const locateEvery = time.Second
+// maxLocating is for how many apps of one request the copies are looked up at a time.
+const maxLocating = 32
 
-// getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that have
-// some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
-func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
+// locatedApp is an app whose logs a client wants.
+type locatedApp struct {
+	control.AppCopies
+	copies []topology.CopyStatus
+	cursor string     // of the status that has named the copies
+	places []logPlace // have past output
+}
+
+// getLogs checks the apps that ?also= adds to a request for logs, and serves the request.
+func (s *Server) getLogs(w http.ResponseWriter, r *http.Request) {
+	named := map[string]bool{"": true, r.PathValue("app"): true}
+	for _, app := range r.URL.Query()["also"] {
+		err := s.guard.Check(callerOf(r), rights.ReadApp, app, "GET /v1/logs/"+clip.Text(url.PathEscape(app)))
+		if err == nil && named[app] {
+			err = api.Errorf(api.CodeInvalid, "also %q: want the name of another app", clip.Text(app))
+		}
+		if err != nil {
+			wire.WriteError(w, err)
+			return
+		}
+		named[app] = true
+	}
+	s.output.streamLogs(w, r)
+}
+
+// streamLogs streams the output of the copies of apps, or with ?copy=N of one. Past output comes first, from
+// all hosts that have some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
+func (a *outputAPI) streamLogs(w http.ResponseWriter, r *http.Request) {
 	ctx, q := r.Context(), r.URL.Query()
 	_, badOption := logOptions(q)
-	of, badCopy := appCopies(inputOf(r, nil))
+	first, badCopy := appCopies(inputOf(r, nil))
 	if err := cmp.Or(badOption, badCopy); err != nil {
 		wire.WriteError(w, err)
 		return
 	}
-	copies, cursor, err := a.locateCopies(ctx, of, "")
-	var places []topology.CopyStatus
-	if err == nil {
-		places, err = a.logSourcesOf(ctx, of, q.Get("host"), copies)
+	apps := []*locatedApp{{AppCopies: first}}
+	for _, app := range q["also"] {
+		apps = append(apps, &locatedApp{AppCopies: control.AppCopies{App: app, N: first.N}})
 	}
-	if err != nil {
+	q.Del("also")
+
+	var locating errgroup.Group
+	locating.SetLimit(maxLocating)
+	for _, app := range apps {
+		locating.Go(func() error { return a.locateLogs(ctx, app, q.Get("host")) })
+	}
+	if err := locating.Wait(); err != nil {
 		wire.WriteError(w, err)
 		return
 	}
+	var places []logPlace
+	for _, app := range apps {
+		places = append(places, app.places...)
+	}
 
+	w.Header().Set(wire.HeaderApps, strconv.Itoa(len(apps)))
 	out := newLineWriter(w)
 	past := a.pastLogs(q, places)
 	out.replay = true
-	next, connected := past.write(ctx, out)
-	if out.flushAndStopBuffering() && past.follow && connected {
-		a.followLogs(ctx, of, q, copies, cursor, next, out)
+	if connected := past.write(ctx, out); out.flushAndStopBuffering() && past.follow && connected {
+		a.followLogs(ctx, apps, newLogFollower(past, out))
 	}
 }
 
-// logSourcesOf returns the pairs of copy and host whose past output a request wants.
-func (a *outputAPI) logSourcesOf(ctx context.Context, of control.AppCopies, host string, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
-	app, n := of.App, of.N
-	places := a.withFormerLogHosts(ctx, app, n, copies)
-	if n != nil && len(places) == 0 {
-		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
+// locateLogs finds the copies of an app, and the places whose past output a request wants.
+func (a *outputAPI) locateLogs(ctx context.Context, app *locatedApp, host string) (err error) {
+	if app.copies, app.cursor, err = a.locateCopies(ctx, app.AppCopies, ""); err != nil {
+		return err
+	}
+	app.places = a.logPlacesOf(ctx, app.App, app.N, app.copies)
+	if app.N != nil && len(app.places) == 0 {
+		return api.Errorf(api.CodeNotFound, "find copy %s/%d: app %[1]s has no such copy (ganglion status %[1]s)", app.App, *app.N)
 	}
 	if host != "" {
-		places = slices.DeleteFunc(places, func(c topology.CopyStatus) bool { return c.Host != host })
+		app.places = slices.DeleteFunc(app.places, func(p logPlace) bool { return p.Host != host })
 	}
-	return places, nil
-}
-
-// followLogs streams the new output of an app's copies, and follows copies that move. next holds the positions up to
-// which past output was sent.
-func (a *outputAPI) followLogs(
-	ctx context.Context, of control.AppCopies, asked url.Values, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter,
-) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var reading sync.WaitGroup
-	defer reading.Wait()
-	known := map[string]bool{}
-	for {
-		for _, c := range copies {
-			place := copyHostKey(c)
-			if c.Host == "" || known[place] {
-				continue // it has no host yet, or is already being read on this host
-			}
-			known[place] = true
-			q := logQueryForCopy(asked, c)
-			if at := next[place]; at != "" {
-				q = queryWith(q, "after", at)
-			}
-			reading.Go(func() { a.followCopy(ctx, c, q, out) })
-		}
-
-		wait := locateEvery
-		// Only a leader returns a cursor. Without a leader each lookup has to ask all hosts, so poll less often.
-		if cursor == "" {
-			wait = locateTimeout
-		}
-		if !sleep.For(ctx, wait) {
-			return
-		}
-		if now, next, err := a.locateCopies(ctx, of, cursor); err == nil {
-			copies, cursor = now, next
-		}
-	}
+	return nil
 }
 
 func copyHostKey(c topology.CopyStatus) string { return c.ID + " " + c.Host }
-
-// followCopy forwards a copy's output from one host while that host is in the mesh. It reconnects after each interruption.
-func (a *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
-	var retry sleep.Backoff
-	broken := false // true once the client has been notified of the current interruption
-	for {
-		m, ok := gossip.Find(a.pool.Members(), c.Host)
-		err := errors.New("read output: gossip does not know host " + c.Host)
-		if ok {
-			err = streamOutput(ctx, a.connections.ClientForMember(m), c, q, func() {}, func(chunk api.LogChunk) bool {
-				if chunk.Next != "" {
-					retry.Reset()
-					broken, q = false, queryWith(q, "after", chunk.Next)
-				}
-				return out.putJSON(chunk)
-			})
-		}
-
-		if err != nil && !broken && ctx.Err() == nil {
-			broken = true
-			out.putJSON(api.LogChunk{Copy: c.ID, Host: c.Host, Error: err.Error()})
-		}
-		if !ok || m.Status == gossip.StatusLeft || !retry.Wait(ctx) {
-			return
-		}
-	}
-}
 
 // locateTimeout is how long a request for logs waits for a leader to locate the copies: long
 // enough for an election.

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"regexp"
 	"regexp/syntax"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -22,7 +21,7 @@ const (
 
 // logFilter selects lines by their text and time. The zero value selects all.
 type logFilter struct {
-	grep         *regexp.Regexp
+	grep         *linePattern
 	since, until time.Time // since is in the range, and until is not
 }
 
@@ -63,7 +62,7 @@ func parseLogTime(q url.Values, key string, t *time.Time) (err error) {
 	return nil
 }
 
-func compileGrep(pattern string) (*regexp.Regexp, error) {
+func compileGrep(pattern string) (*linePattern, error) {
 	if len(pattern) > maxPatternBytes {
 		return nil, fmt.Errorf("the pattern has %d bytes; want at most %d", len(pattern), maxPatternBytes)
 	}
@@ -74,20 +73,8 @@ func compileGrep(pattern string) (*regexp.Regexp, error) {
 	if program, err := syntax.Compile(tree.Simplify()); err != nil || len(program.Inst) > maxPatternInstructions {
 		return nil, fmt.Errorf("the pattern expands to more than %d steps; use * or + for large counts", maxPatternInstructions)
 	}
-	return regexp.Compile(pattern)
-}
-
-// matchingLines returns the lines of text that match. Each ends with a newline, so that no two of them run together.
-func matchingLines(pattern *regexp.Regexp, text string) (found []byte) {
-	if literal, _ := pattern.LiteralPrefix(); !strings.Contains(text, literal) {
-		return nil // much faster than a match of each line
-	}
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSuffix(line, "\n"); pattern.MatchString(strings.TrimSuffix(line, "\r")) {
-			found = append(append(found, line...), '\n')
-		}
-	}
-	return found
+	compiled, err := regexp.Compile(pattern)
+	return &linePattern{compiled, requiredLiterals(tree)}, err
 }
 
 // wantsFilteredChunks reports whether a query has a parameter that a host confirms by api.LogChunk.Filtered.

@@ -1,60 +1,60 @@
 package server
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
-	"sync"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
-	"github.com/ganglion-mesh/ganglion/internal/workload/output"
 )
 
 // pastLogs reads the stored logs of several copies and merges them into one stream, ordered by timestamp.
 type pastLogs struct {
-	sources []*logSource
-	tail    int // how many last lines of all copies together to send; 0 means all
+	query   url.Values
+	asked   time.Time
+	tail    int // how many last lines of all copies of an app together to send; 0 means all
 	follow  bool
-}
-
-// logSource delivers the past output of one copy on one host. Few of its chunks are in memory at any time.
-type logSource struct {
-	copy   topology.CopyStatus // identifies the source by the copy's ID and Host
-	read   func(ctx context.Context, yield func(api.LogChunk) bool) error
-	chunks chan api.LogChunk
+	sources []*logSource
+	pager   *logPager
 }
 
 func newPastLogs(q url.Values) *pastLogs {
 	tail, _ := strconv.Atoi(q.Get("tail")) // logOptions has already validated the parameter
-	return &pastLogs{tail: tail, follow: q.Get("follow") == "true"}
+	p := &pastLogs{query: url.Values{}, asked: time.Now(), tail: tail, follow: q.Get("follow") == "true"}
+	maps.Copy(p.query, q)
+	p.query.Del("follow")
+	return p
 }
 
-func (p *pastLogs) add(c topology.CopyStatus, read func(ctx context.Context, yield func(api.LogChunk) bool) error) {
-	p.sources = append(p.sources, &logSource{copy: c, read: read, chunks: make(chan api.LogChunk, 64)})
+func (p *pastLogs) add(place logPlace, read logReader) {
+	q := logQueryForCopy(p.query, place.CopyStatus)
+	if place.end != "" && q.Get("until") == "" { // otherwise the pages might never catch up with a copy that writes fast
+		q.Set("until", place.end)
+	}
+	p.sources = append(p.sources, &logSource{logPlace: place, read: read, query: q})
 }
 
 // pastLogs prepares to read the past output of copies from their hosts.
-func (a *outputAPI) pastLogs(asked url.Values, copies []topology.CopyStatus) *pastLogs {
-	q := maps.Clone(asked)
-	p := newPastLogs(q)
-	q.Del("follow")
-	for _, c := range copies {
-		if c.Host == "" {
+func (a *outputAPI) pastLogs(asked url.Values, places []logPlace) *pastLogs {
+	p := newPastLogs(asked)
+	for _, place := range places {
+		if place.Host == "" {
 			continue
 		}
-		p.add(c, func(ctx context.Context, yield func(api.LogChunk) bool) error {
-			m, ok := gossip.Find(a.pool.Members(), c.Host)
+		p.add(place, func(ctx context.Context, q url.Values, yield func(api.LogChunk) bool) error {
+			m, ok := gossip.Find(a.pool.Members(), place.Host)
 			if !ok {
-				return errors.New("read output: gossip does not know host " + c.Host)
+				return errors.New("read output: gossip does not know host " + place.Host)
 			}
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
@@ -62,8 +62,9 @@ func (a *outputAPI) pastLogs(asked url.Values, copies []topology.CopyStatus) *pa
 			if m.Status == gossip.StatusFailed {
 				timeout = failedHostTimeout
 			}
-			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the first chunk from every host
-			return streamOutput(ctx, a.connections.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, yield)
+			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the next chunk from every host
+			defer late.Stop()
+			return streamOutput(ctx, a.connections.ClientForMember(m), place.CopyStatus, q, func() { late.Stop() }, yield)
 		})
 	}
 	return p
@@ -79,9 +80,15 @@ func (a *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 		wire.WriteError(w, err)
 		return
 	}
+
 	p := newPastLogs(r.URL.Query())
 	for _, id := range a.storedCopies(r.PathValue("app")) {
-		p.add(topology.CopyStatus{ID: id.String(), Host: a.self.Name}, func(ctx context.Context, yield func(api.LogChunk) bool) error {
+		place := logPlace{CopyStatus: topology.CopyStatus{ID: id.String(), Host: a.self.Name}, end: formatLogCursor(a.outputs.End(id))}
+		p.add(place, func(ctx context.Context, q url.Values, yield func(api.LogChunk) bool) error {
+			opt, err := logOptions(q)
+			if err != nil {
+				return err
+			}
 			return a.readOutput(ctx, id, opt, yield)
 		})
 	}
@@ -90,117 +97,87 @@ func (a *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 	p.write(r.Context(), out)
 }
 
-// write writes the output of all sources, merged by time. It returns the position reached in each, and whether the
-// client is still connected.
-func (p *pastLogs) write(ctx context.Context, out *lineWriter) (next map[string]string, connected bool) {
+// write writes the output of all sources, merged by time, and reports whether the client is still connected. Each source then has
+// the position that it has reached.
+func (p *pastLogs) write(ctx context.Context, out *lineWriter) (connected bool) {
+	p.pager = newLogPager(p.sources, p.asked)
+	defer p.pager.running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
-	var reading sync.WaitGroup
-	defer reading.Wait()
 	defer cancel()
-	for _, src := range p.sources {
-		reading.Go(func() { p.read(ctx, src) })
-	}
 
-	next = map[string]string{}
-	if p.tail <= 0 || len(p.sources) < 2 {
-		return next, p.merge(next, func(c api.LogChunk) bool { return out.putJSON(c) })
+	var excess map[string]int
+	if p.tail > 0 && len(p.sources) > 1 {
+		excess = p.countExcessLines(ctx)
 	}
-
-	var chunks []api.LogChunk
-	p.merge(next, func(c api.LogChunk) bool {
-		chunks = append(chunks, c)
-		return true
-	})
-	return next, writeLastLogLines(chunks, p.tail, out)
-}
-
-// writeLastLogLines writes only the given number of lines from the end of the log, like tail -n. Chunks that report an error
-// are always written.
-func writeLastLogLines(chunks []api.LogChunk, lineCount int, out *lineWriter) bool {
-	pieces := make([][]byte, len(chunks))
-	for i, c := range chunks {
-		pieces[i] = []byte(c.Data)
-	}
-	first, skip := output.FindStartOfLastLines(pieces, lineCount)
-	for i, c := range chunks {
-		if i == first {
-			c.Data = c.Data[skip:]
-		}
-		if (i >= first || c.Error != "") && !out.putJSON(c) {
-			return false
-		}
-	}
-	return true
-}
-
-// read forwards the chunks of one source, followed by its error, if any.
-func (p *pastLogs) read(ctx context.Context, src *logSource) {
-	defer close(src.chunks)
-	put := func(c api.LogChunk) bool {
-		select {
-		case src.chunks <- c:
-			return true
-		case <-ctx.Done():
-			return false
-		}
-	}
-
-	err := src.read(ctx, put)
-	if err != nil && ctx.Err() == nil && !p.follow { // in follow mode, followCopy retries this host and reports the error
-		put(api.LogChunk{Copy: src.copy.ID, Host: src.copy.Host, Error: err.Error()})
-	}
-}
-
-// merge passes the chunks of all sources to yield, by time, until all have ended or yield
-// returns false. It stores the position of each source in next.
-func (p *pastLogs) merge(next map[string]string, yield func(api.LogChunk) bool) bool {
-	heads := map[*logSource]api.LogChunk{}
-	for _, src := range p.sources {
-		if c, ok := <-src.chunks; ok {
-			heads[src] = c
-		}
-	}
-
-	for len(heads) > 0 {
-		var first *logSource
-		for _, src := range p.sources { // iterate over the slice, so that equal times keep the order of the copies
-			if c, ok := heads[src]; ok && (first == nil || c.Time.Before(heads[first].Time)) {
-				first = src
+	return p.merge(ctx, func(app string, c api.LogChunk) bool {
+		for excess[app] > 0 && c.Error == "" {
+			var ended bool
+			if _, c.Data, ended = strings.Cut(c.Data, "\n"); ended {
+				excess[app]--
+			}
+			if c.Data == "" {
+				return true
 			}
 		}
-		c := heads[first]
-		if c.Next != "" {
-			next[copyHostKey(first.copy)] = c.Next
-		}
-		if !yield(c) {
-			return false
-		}
-		if c, ok := <-first.chunks; ok {
-			heads[first] = c
-		} else {
-			delete(heads, first)
-		}
-	}
-	return true
+		return out.putJSON(c)
+	})
 }
 
-// streamOutput streams a copy's log from its host. It calls onStart when the response begins, and yield for each chunk.
-// A timeout or cancellation is turned into a readable "host gives no answer" error.
-func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus, q url.Values, onStart func(), yield func(api.LogChunk) bool) error {
-	wantsFiltered, unfiltered := wantsFilteredChunks(q), false
-	err := host.StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { onStart() }, func(line []byte) bool {
-		var chunk api.LogChunk
-		if json.Unmarshal(line, &chunk) != nil {
-			return true // a broken connection leaves a partial line
+// countExcessLines returns for each app how many lines come before its last p.tail lines. Each source sends up to p.tail lines,
+// which need not fit into memory together.
+func (p *pastLogs) countExcessLines(ctx context.Context) map[string]int {
+	p.pager.willRewind = true
+	defer func() { p.pager.willRewind = false }()
+	excess, unfinished := map[string]int{}, map[string]bool{}
+	p.merge(ctx, func(app string, c api.LogChunk) bool {
+		if c.Data != "" {
+			excess[app] += strings.Count(c.Data, "\n")
+			unfinished[app] = !strings.HasSuffix(c.Data, "\n")
 		}
-		unfiltered = wantsFiltered && chunk.Error == "" && !chunk.Filtered
-		return !unfiltered && yield(chunk)
+		return true
 	})
-	if unfiltered {
-		return fmt.Errorf("host %s runs a release that cannot search output; upgrade it (ganglion upgrade)", c.Host)
+	for app := range excess {
+		if excess[app] -= p.tail; unfinished[app] {
+			excess[app]++
+		}
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("read output: host %s gives no answer (ganglion hosts)", c.Host)
+	return excess
+}
+
+// merge passes the chunks of all sources to yield, from their beginning and by time, until all have ended or yield returns false.
+// The error of a source follows its chunks at once.
+func (p *pastLogs) merge(ctx context.Context, yield func(app string, c api.LogChunk) bool) bool {
+	for _, src := range p.sources {
+		p.pager.rewind(ctx, src)
 	}
-	return err
+
+	type head struct {
+		time   time.Time
+		source int
+	}
+	var heads []head // the oldest is last; equal times keep the order of the sources
+	enqueue := func(i int) bool {
+		src := p.sources[i]
+		if at, ok := p.pager.awaitNextTime(src); ok {
+			n, _ := slices.BinarySearchFunc(heads, head{at, i}, func(a, b head) int { return cmp.Or(b.time.Compare(a.time), b.source-a.source) })
+			heads = slices.Insert(heads, n, head{at, i})
+		} else if src.page.err != nil && ctx.Err() == nil && !p.follow { // a follower retries this host and reports the error
+			return yield(src.app, api.LogChunk{Copy: src.ID, Host: src.Host, Error: src.page.err.Error()})
+		}
+		return true
+	}
+	for i := range p.sources {
+		if !enqueue(i) {
+			return false
+		}
+	}
+
+	for len(heads) > 0 && ctx.Err() == nil {
+		i := heads[len(heads)-1].source
+		heads = heads[:len(heads)-1]
+		if c, ok := p.pager.takeChunk(ctx, p.sources[i]); ok && !yield(p.sources[i].app, c) || !enqueue(i) {
+			return false
+		}
+	}
+	return ctx.Err() == nil
 }

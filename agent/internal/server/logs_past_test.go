@@ -34,8 +34,8 @@ func TestPastLogsOfAllCopies(t *testing.T) {
 		}
 		p := newPastLogs(q)
 		source := func(host string, chunks ...string) {
-			c := topology.CopyStatus{ID: "web/0", Host: host}
-			p.add(c, func(_ context.Context, tell func(api.LogChunk) bool) error {
+			c := placeOf("web", 0, host)
+			p.add(c, func(_ context.Context, _ url.Values, tell func(api.LogChunk) bool) error {
 				for i, text := range chunks {
 					chunk := api.LogChunk{Copy: c.ID, Host: host, Data: text + "\n", Next: fmt.Sprint(i)}
 					if host != "h4" {
@@ -56,7 +56,8 @@ func TestPastLogsOfAllCopies(t *testing.T) {
 		source("h3")
 		source("h4", "old1", "old2")
 		w := httptest.NewRecorder()
-		next, there := p.write(t.Context(), newLineWriter(w))
+		there := p.write(t.Context(), newLineWriter(w))
+		next := p.sources[0].after
 		var got []string
 		for line := range strings.Lines(w.Body.String()) {
 			var c api.LogChunk
@@ -68,7 +69,7 @@ func TestPastLogsOfAllCopies(t *testing.T) {
 			}
 			got = append(got, strings.Fields(c.Data)...)
 		}
-		if s := strings.Join(got, " "); s != want || !there || next["web/0 h1"] != "2" {
+		if s := strings.Join(got, " "); s != want || !there || next != "2" {
 			t.Errorf("%q: %s, want %s; next %v, there %v", query, s, want, next, there)
 		}
 	}

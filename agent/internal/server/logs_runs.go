@@ -157,19 +157,22 @@ func (a *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	return newestFirst(all), missing
 }
 
-// withFormerLogHosts extends the list of an app's current copies with the other places that still have its output: hosts
-// that a copy has left, and copies that no longer exist. If n is not nil, it adds only those of copy n.
-func (a *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
+// logPlacesOf returns the places of an app's current copies, behind the other places that still have its output: hosts that a
+// copy has left, and copies that no longer exist. If n is not nil, it adds only those of copy n.
+func (a *outputAPI) logPlacesOf(ctx context.Context, app string, n *int, copies []topology.CopyStatus) (places []logPlace) {
 	runs, _ := a.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
-	known := map[string]bool{}
+	current, ends := map[string]bool{}, map[string]string{}
 	for _, c := range copies {
-		known[copyHostKey(c)] = true
+		current[copyHostKey(c)] = true
 	}
-	var former []topology.CopyStatus
 	for _, run := range slices.Backward(runs) {
-		if c := (topology.CopyStatus{ID: run.Copy, Host: run.Host}); !known[copyHostKey(c)] {
-			former = append(former, c)
+		c := topology.CopyStatus{ID: run.Copy, Host: run.Host}
+		if ends[copyHostKey(c)] = run.Until; !current[copyHostKey(c)] {
+			places = append(places, logPlace{c, app, run.Until})
 		}
 	}
-	return append(former, copies...)
+	for _, c := range copies {
+		places = append(places, logPlace{c, app, ends[copyHostKey(c)]})
+	}
+	return places
 }

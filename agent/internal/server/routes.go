@@ -169,7 +169,7 @@ func (s *Server) addStreamRoutes() {
 	s.HandleFunc("GET /v1/why/{name}", s.onThisHost(control.Bound{Permission: rights.ReadApp, Call: s.events.getEventCauseChain}))
 	s.HandleFunc("GET /v1/local/why", s.onThisHost(control.Bound{Permission: rights.ReadMesh, Call: s.events.getLocalEventSearch}))
 
-	s.HandleFunc("GET /v1/logs/{app}", route{rights.ReadApp, s.output.getLogs})
+	s.HandleFunc("GET /v1/logs/{app}", route{rights.ReadApp, s.getLogs})
 	s.HandleFunc("GET /v1/local/logs/{app}", route{rights.ReadApp, s.output.getLocalAppLogs})
 	s.HandleFunc("GET /v1/local/logs/{app}/{n}", route{rights.ReadApp, s.output.getLocalLogs})
 	s.HandleFunc("GET /v1/runs/{app}", route{rights.ReadApp, s.output.getRuns})

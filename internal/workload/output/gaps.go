@@ -1,6 +1,9 @@
 package output
 
-import "bytes"
+import (
+	"bytes"
+	"strings"
+)
 
 // gapLine is shown in place of output that did not reach the disk.
 const gapLine = "ganglion: some output is lost here, as after a power cut\n"
@@ -8,6 +11,12 @@ const gapLine = "ganglion: some output is lost here, as after a power cut\n"
 // minGapBytes is the shortest run of zero bytes within a line that counts as lost output. Programs such as find -print0
 // write shorter ones.
 const minGapBytes = 4
+
+// EndsWithWholeLine reports whether text from a LostOutputFilter ends at the end of a line of the copy. A read that begins
+// elsewhere may repeat a notice.
+func EndsWithWholeLine(text string) bool {
+	return strings.HasSuffix(text, "\n") && !strings.HasSuffix(text, gapLine)
+}
 
 // LostOutputFilter finds the runs of zero bytes that a power loss leaves in place of the last writes, and replaces them by a notice.
 // It must get the chunks of one copy in order. The zero value is ready to use.
@@ -21,7 +30,7 @@ type lostOutputState struct {
 }
 
 // ReplaceNULsWithNotice returns the data of a chunk, with each run of zero bytes replaced by a line that reports lost output. The result
-// is empty for a chunk that only continues such a run.
+// is empty for a chunk that only continues such a run, and may share its memory with the chunk.
 func (f *LostOutputFilter) ReplaceNULsWithNotice(c Chunk) []byte {
 	st := f.streams[c.Stream]
 	var out []byte
@@ -42,7 +51,12 @@ func (f *LostOutputFilter) ReplaceNULsWithNotice(c Chunk) []byte {
 		if i := bytes.IndexByte(rest[zeros:], 0); i >= 0 {
 			n = zeros + i
 		}
-		out, rest, st = append(out, rest[:n]...), rest[n:], lostOutputState{inLine: rest[n-1] != '\n'}
+		if n == len(c.Data) {
+			out = c.Data
+		} else {
+			out = append(out, rest[:n]...)
+		}
+		rest, st = rest[n:], lostOutputState{inLine: rest[n-1] != '\n'}
 	}
 
 	if f.streams == nil {

@@ -29,7 +29,7 @@ func (l *lastLines) trim() {
 	for i, c := range l.chunks {
 		pieces[i] = c.Data
 	}
-	if first, skip := FindStartOfLastLines(pieces, l.maxLines); first < len(l.chunks) {
+	if first, skip := findStartOfLastLines(pieces, l.maxLines); first < len(l.chunks) {
 		l.chunks = l.chunks[first:]
 		l.chunks[0].Data = l.chunks[0].Data[skip:]
 	}
@@ -48,9 +48,9 @@ func (l *lastLines) trim() {
 	l.dropped = l.dropped && lines < l.maxLines
 }
 
-// FindStartOfLastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
+// findStartOfLastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
 // result is the index of a piece and a byte offset within it.
-func FindStartOfLastLines(pieces [][]byte, maxLines int) (pieceIndex, byteOffset int) {
+func findStartOfLastLines(pieces [][]byte, maxLines int) (pieceIndex, byteOffset int) {
 	lines, last := 0, true
 	for n := len(pieces) - 1; n >= 0; n-- {
 		text := pieces[n]

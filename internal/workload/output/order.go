@@ -12,6 +12,7 @@ type writeOrder struct {
 	path    string // path of the copy's orderFile
 	index   *outputIndex
 	watched bool // inotify watches the copy, so the order of new output will be recorded
+	resumes bool // the read continues another one, which may have run ahead in one stream to end a line
 	streams [len(streamNames)]*stream
 	entries []indexEntry  // loaded index entries that the reader has not passed yet
 	runs    []startRecord // all recorded starts
@@ -44,7 +45,9 @@ func (o *writeOrder) entryAfter(pos Cursor, callerCanWait bool) (entry indexEntr
 		if read {
 			break
 		}
-		o.entries = searchIndexFile(o.path, func(m indexEntry) bool { return m.position.totalBytes() <= pos.totalBytes() })
+		o.entries = searchIndexFile(o.path, func(m indexEntry) bool {
+			return m.position.totalBytes() <= pos.totalBytes() && (!o.resumes || m.position.minPerStream(pos) == m.position)
+		})
 	}
 
 	if callerCanWait && o.watched {

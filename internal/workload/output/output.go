@@ -78,6 +78,8 @@ func (c *Config) validate() error {
 // Store is the output of all copies of one host. It must be the only Store of
 // its directory. All methods may be called concurrently.
 type Store struct {
+	readBlocks sync.Pool // buffers of readers, each a *[chunkBytes]byte
+
 	cfg  Config
 	root *os.Root
 

@@ -3,6 +3,7 @@ package output
 import (
 	"bytes"
 	"context"
+	"sync"
 
 	"github.com/ganglion-mesh/ganglion/internal/workload"
 )
@@ -25,6 +26,7 @@ type reader struct {
 	run           int
 	version       string
 	follow        bool
+	resumes       bool // see writeOrder.resumes
 	buffers       [len(streamNames)]streamBuffer
 	midLineStream int                     // index of the stream whose last chunk ended in mid-line; -1 if none
 	held          [len(streamNames)]int64 // by stream: end position of an unfinished line that has already waited one poll
@@ -33,7 +35,7 @@ type reader struct {
 func (s *Store) newReader(id workload.CopyID, opt ReadOptions, fn func(Chunk) error) *reader {
 	return &reader{
 		store: s, id: id, fn: fn, lines: lineFilter{filter: opt.Filter},
-		position: opt.From, until: maxCursor, version: opt.Version, follow: opt.Follow, midLineStream: -1,
+		position: opt.From, until: maxCursor, version: opt.Version, follow: opt.Follow, resumes: opt.From != Cursor{}, midLineStream: -1,
 	}
 }
 
@@ -42,9 +44,10 @@ func (r *reader) refresh() {
 	var streams [len(streamNames)]*stream
 	for i, name := range streamNames {
 		streams[i] = r.store.streamForReading(r.id, name)
-		r.buffers[i].stream = streams[i]
+		r.buffers[i].stream, r.buffers[i].blocks = streams[i], &r.store.readBlocks
 	}
 	r.order, r.run = r.store.orderOf(r.id, streams), -1
+	r.order.resumes = r.resumes
 }
 
 // begin moves the reader to the position that opt.Since asks for. If opt.Tail is set, it also delivers the last lines.
@@ -94,7 +97,7 @@ func (r *reader) readAvailable(ctx context.Context) error {
 		if _, err := r.order.streams[i].end(); err != nil {
 			return err
 		}
-		r.buffers[i].ended = false
+		defer r.buffers[i].release()
 	}
 
 	for ctx.Err() == nil {
@@ -237,9 +240,18 @@ func (r *reader) chunkLength(i int, data []byte, stopOffset, runEnd int64) int {
 // streamBuffer reads one output stream in large blocks.
 type streamBuffer struct {
 	stream *stream
+	blocks *sync.Pool // see Store.readBlocks
 	buf    []byte
 	pos    int64 // position of the first byte of buf
 	ended  bool  // buf reached the end of the stream
+}
+
+// release gives up the buffer, so that a follower holds none while it waits.
+func (b *streamBuffer) release() {
+	if b.buf != nil {
+		b.blocks.Put((*[chunkBytes]byte)(b.buf[:chunkBytes]))
+	}
+	b.buf, b.ended = nil, false
 }
 
 // readFrom returns the output at pos, and its actual position. The result is shorter
@@ -251,8 +263,12 @@ func (b *streamBuffer) readFrom(pos int64) ([]byte, int64, error) {
 			return rest, pos, nil
 		}
 	}
-	if cap(b.buf) < chunkBytes {
-		b.buf = make([]byte, chunkBytes)
+	if b.buf == nil {
+		block, ok := b.blocks.Get().(*[chunkBytes]byte)
+		if !ok {
+			block = new([chunkBytes]byte)
+		}
+		b.buf = block[:0]
 	}
 	n, at := b.stream.readFullAt(b.buf[:chunkBytes], pos)
 	b.buf, b.pos, b.ended = b.buf[:n], at, n < chunkBytes

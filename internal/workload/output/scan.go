@@ -22,17 +22,18 @@ type Scanner struct {
 
 // NewScanner returns a Scanner that begins at the present end of a copy's output.
 func (s *Store) NewScanner(id workload.CopyID) *Scanner {
-	scanner := &Scanner{store: s, id: id, partial: map[string][]byte{}}
-	scanner.at = scanner.end()
-	return scanner
+	return &Scanner{store: s, id: id, at: s.End(id), partial: map[string][]byte{}}
 }
 
-func (s *Scanner) end() Cursor {
+// End returns the position behind a copy's output.
+func (s *Store) End(id workload.CopyID) Cursor { return s.endOr(id, Cursor{}) }
+
+func (s *Store) endOr(id workload.CopyID, fallback Cursor) Cursor {
 	var streams [len(streamNames)]*stream
 	for i, name := range streamNames {
-		streams[i] = s.store.streamForReading(s.id, name)
+		streams[i] = s.streamForReading(id, name)
 	}
-	end, _ := streamEnds(streams, s.at)
+	end, _ := streamEnds(streams, fallback)
 	return end
 }
 
@@ -40,7 +41,7 @@ func (s *Scanner) end() Cursor {
 // argument is true if the process that wrote the line has exited. If a stream has grown by more than maxScan bytes, only the
 // newest part is read.
 func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, writerExited bool)) error {
-	end := s.end()
+	end := s.store.endOr(s.id, s.at)
 	if end == s.at {
 		return nil
 	}

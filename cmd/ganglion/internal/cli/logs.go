@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"iter"
@@ -43,6 +42,7 @@ type logsCmd struct {
 	partialLines map[string][]byte       // the unterminated line of each copy and stream
 	lastChunks   map[string]api.LogChunk // the last chunk of each copy
 	readErr      error
+	batch        []byte // the lines of one chunk, for one write
 }
 
 func logsCommand(c *cli) *cobra.Command {
@@ -146,7 +146,7 @@ func (l *logsCmd) run(ctx context.Context) error {
 	case l.runNumber > 0:
 		err = l.printRun(ctx, query)
 	case l.target.project != "":
-		err = l.printChunks(logsOfApps(ctx, l.cli.mesh(), l.target.apps, query))
+		err = l.printChunks(l.cli.mesh().LogsOfApps(ctx, l.target.apps, query))
 	case l.local:
 		err = l.streamLocal(ctx, list, query)
 	default:
@@ -241,25 +241,23 @@ func (l *logsCmd) printChunk(chunk api.LogChunk) bool {
 		return err == nil
 	}
 
-	key := chunk.Copy + " " + chunk.Stream
-	text := append(l.partialLines[key], chunk.Data...)
-	for {
-		i := bytes.IndexByte(text, '\n')
-		if i < 0 {
-			break
+	key, prefix := chunk.Copy+" "+chunk.Stream, l.linePrefix(chunk)
+	batch, partial := l.batch[:0], l.partialLines[key]
+	for line := range strings.Lines(chunk.Data) {
+		if !strings.HasSuffix(line, "\n") {
+			if len(partial)+len(line) <= maxPartialLine {
+				partial = append(partial, line...)
+				break
+			}
+			line += "\n"
 		}
-		if _, err := fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(chunk), text[:i]); err != nil {
-			return false
-		}
-		text = text[i+1:]
+		batch, partial = append(append(append(batch, prefix...), partial...), line...), nil
 	}
-
-	if len(text) > maxPartialLine {
-		fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(chunk), text)
-		text = nil
+	if l.batch, l.partialLines[key] = batch, partial; len(batch) == 0 {
+		return true
 	}
-	l.partialLines[key] = append([]byte(nil), text...)
-	return true
+	_, err := l.cli.out.Write(batch)
+	return err == nil
 }
 
 // printRecords prints a chunk as one JSON record for each line, and reports whether the writes succeeded. Only the last record

@@ -160,7 +160,30 @@ func TestCommandsAcceptProjectNames(t *testing.T) {
 	})
 }
 
-func TestLogsOfAProject(t *testing.T) {
+type writeCounter struct {
+	strings.Builder
+	writes int
+}
+
+func (w *writeCounter) Write(p []byte) (int, error) {
+	w.writes++
+	return w.Builder.Write(p)
+}
+
+func TestLogsOfAProjectTakeOneRequestAndOneWriteForEachChunk(t *testing.T) {
+	f := newFakeAgent(t)
+	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}}})
+	chunk := func(id, data string) string { return mustJSON(t, api.LogChunk{Copy: id, Data: data}) }
+	f.answer("GET /v1/logs/a", lines{header: map[string]string{"Ganglion-Apps": "2"}, text: []string{chunk("a/0", "1\n2\n3"), chunk("b/0", "4\n\n"), chunk("a/0", "5\n6\n")}})
+	var out writeCounter
+	r := f.runInto(&out, "logs", "shop")
+	want(t, "logs", out.String(), "a/0  1\na/0  2\nb/0  4\nb/0  \na/0  35\na/0  6\n")
+	if asked, _ := f.request("/v1/logs/a"); r.code != 0 || out.writes != 3 || asked.URL.RawQuery != "also=b" {
+		t.Errorf("%+v, %d writes, query %s", r, out.writes, asked.URL.RawQuery)
+	}
+}
+
+func TestLogsOfAProjectAtAnAgentThatIgnoresFurtherApps(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}, {App: "c"}}})
 	for app, seconds := range map[string][]int64{"a": {1, 4}, "b": {2, 3}, "c": {1}} {

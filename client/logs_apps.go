@@ -1,17 +1,54 @@
-package cli
+package client
 
 import (
 	"context"
+	"errors"
 	"iter"
+	"net/http"
+	"net/url"
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
-// logsOfApps yields the output of several apps: past output in the order of writing, and followed
-// output as it arrives. It ends at the first error, or when a followed stream ends.
-func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query client.LogOptions) iter.Seq2[api.LogChunk, error] {
+// LogsOfApps is Logs for several apps, such as those of a project. Tail counts for each app, and Run does not apply.
+func (c *Client) LogsOfApps(ctx context.Context, apps []string, o LogOptions) iter.Seq2[api.LogChunk, error] {
+	o.Run = nil
+	return func(yield func(api.LogChunk, error) bool) {
+		if len(apps) == 0 {
+			return
+		}
+		query := o.toQuery()
+		query["also"] = apps[1:]
+		asking, cancel := context.WithCancel(ctx)
+		defer cancel()
+
+		var accepted, ignored bool
+		f := logFollower("/v1/logs/"+url.PathEscape(apps[0]), query, o)
+		f.onHeader = func(h http.Header) {
+			if ignored = len(apps) > 1 && h.Get(wire.HeaderApps) == ""; ignored {
+				cancel()
+			}
+			accepted = accepted || !ignored
+		}
+		for chunk, err := range c.streamLogs(asking, f) {
+			if !ignored && !yield(chunk, err) {
+				return
+			}
+		}
+
+		if ignored && accepted {
+			yield(api.LogChunk{}, errors.New("follow logs: the stream broke off, and the host that answers now runs an earlier release; run the command again"))
+		} else if ignored {
+			c.mergeLogs(ctx, apps, o)(yield)
+		}
+	}
+}
+
+// mergeLogs is LogsOfApps with one request for each app, for an agent of 0.6. It ends at the first error, or when a followed
+// stream ends.
+func (c *Client) mergeLogs(ctx context.Context, apps []string, query LogOptions) iter.Seq2[api.LogChunk, error] {
 	type item struct {
 		chunk api.LogChunk
 		err   error
@@ -36,7 +73,7 @@ func logsOfApps(ctx context.Context, mesh *client.Client, apps []string, query c
 				}
 			}
 			reading.Go(func() {
-				for chunk, err := range mesh.Logs(ctx, app, query) {
+				for chunk, err := range c.Logs(ctx, app, query) {
 					if !send(&item{chunk, err}) {
 						return
 					}
