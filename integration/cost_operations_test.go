@@ -143,7 +143,7 @@ func readsOfEvents() []operation {
 		return func(m *costMesh) error { return readToEnd(m.Events(m.ctx, o)) }
 	}
 	return []operation{
-		{command: "events web", floor: grep("app/web/")},
+		{command: "events web", route: "GET /v1/events?app=web", call: list(ganglion.EventOptions{Apps: []string{"web"}}), floor: grep("app/web/")},
 		{command: "events shop", floor: grep("-e app/web/ -e app/db/ -e app/files/")},
 		{label: "events web, with grants", command: "events web", login: true, floor: grep("app/web/")},
 		{command: "events app.web.>", route: "GET /v1/events?filter=app.web.>", call: list(ganglion.EventOptions{Filter: "app.web.>"}), floor: grep("app/web/")},

@@ -26,7 +26,7 @@ type searchEntry struct {
 	offset    int64
 	size      uint16
 	id, owner uint16 // hashes of the event's id, and of subjectOwner
-	// mayBeLatest is false if the event has no category, or if a later one has the same subject and category.
+	// mayBeLatest is false if the event has no category, or if a later one is known to have the same subject and category.
 	mayBeLatest bool
 }
 
@@ -50,11 +50,14 @@ func (x *searchIndex) update(ring *segmentRing, v segmentView) ([]searchEntry, e
 	v.offset, v.after = x.end, max(v.after, x.lastSeq)
 	entries, lastSeq, latest := x.entries, x.lastSeq, map[[2]string]int{}
 	err := ring.scan(v, func(rec ringRecord) bool {
-		e := envelopeOf(rec.payload)
-		if category := recordCategory(e, rec.payload); category != "" {
+		e, dataDecides := envelopeOf(rec.payload), false
+		if category := kindCategory(string(e.kind), func() bool { dataDecides = true; return false }); category != "" && !dataDecides {
 			latest[[2]string{string(e.subject), category}] = len(entries)
 		}
-		entries = append(entries, searchEntry{offset: rec.offset, size: uint16(rec.size), id: shortHash(e.id), owner: shortHash(subjectOwner(e.subject))})
+		entries = append(entries, searchEntry{
+			offset: rec.offset, size: uint16(rec.size), id: shortHash(e.id), owner: shortHash(subjectOwner(e.subject)),
+			mayBeLatest: dataDecides, // the search parses such an event, and only if it is about the subject
+		})
 		lastSeq = rec.seq
 		return true
 	})
@@ -72,14 +75,6 @@ func (x *searchIndex) reset() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.entries, x.end, x.lastSeq = nil, 0, 0
-}
-
-// recordCategory is eventCategory for an event that is not parsed.
-func recordCategory(e envelope, json []byte) string {
-	return kindCategory(string(e.kind), func() bool {
-		parsed, _ := events.Parse(json) // an invalid event is no operation
-		return isAppOperationEvent(parsed)
-	})
 }
 
 // errStaleIndex means that a record was damaged after it was indexed.
@@ -172,9 +167,13 @@ func (s *ringSearch) collect(rec ringRecord) {
 	_, hasID := i.foundByID[string(head.id)]
 	wantsID := !hasID && i.requestedIDs[string(head.id)]
 
-	key := [2]string{string(head.subject), recordCategory(head, rec.payload)}
+	category := kindCategory(string(head.kind), func() bool {
+		e, _ := events.Parse(rec.payload) // an invalid event is no operation
+		return isAppOperationEvent(e)
+	})
+	key := [2]string{string(head.subject), category}
 	_, hasLatest := i.latest[key]
-	wantsLatest := !hasLatest && key[1] != "" && i.isAbout(key[0])
+	wantsLatest := !hasLatest && category != "" && i.isAbout(key[0])
 	if !wantsID && !wantsLatest {
 		return
 	}

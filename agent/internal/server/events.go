@@ -103,25 +103,22 @@ func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	}
 
 	w.Header().Set(wire.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
-	out, has := newLineWriter(w), callerOf(r).Rights()
-	out.replay = !q.follow
-	sent := 0
+	out, has, sent := lineBatcher{out: newLineWriter(w)}, callerOf(r).Rights(), 0
 	yield := func(e events.Event) bool {
 		if !rights.MaySeeEvent(has, e) {
 			return true
 		}
 		line, err := e.MarshalJSON()
 		sent += len(line)
-		return err == nil && out.put(line) && (q.maxBytes == 0 || sent < q.maxBytes)
+		return err == nil && out.put(line) && (!q.follow || out.flush()) && (q.maxBytes == 0 || sent < q.maxBytes)
 	}
 	if q.follow {
 		err = a.recorder.FollowSelected(r.Context(), from, q.selection, yield)
 	} else {
 		err = a.recorder.ReadSelected(from, q.selection, yield)
 	}
-	if err != nil && r.Context().Err() == nil {
+	if out.flush() && err != nil && r.Context().Err() == nil {
 		a.log.Warn("stream events", "error", err)
-		out.flushAndStopBuffering()
 		panic(http.ErrAbortHandler) // break the stream, so that the client does not take the answer as complete
 	}
 }
@@ -169,9 +166,8 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		reading.Go(func() { src.readStream(ctx, a, q.since, answers) })
 	}
 
-	out := newLineWriter(w)
-	out.replay = true
-	if mergeEvents(sources, out.put) && out.flushAndStopBuffering() {
+	out := lineBatcher{out: newLineWriter(w)}
+	if mergeEvents(sources, out.put) && out.flush() {
 		for _, src := range sources {
 			if src.broken {
 				w.Header().Add(http.TrailerPrefix+wire.HeaderMissing, src.member.Name)

@@ -192,3 +192,23 @@ func mergeEvents(sources []*eventSource, yield func(line []byte) bool) bool {
 	}
 	return true
 }
+
+// lineBatcher joins the lines of past events into few writes, because a write costs more than encoding an event.
+type lineBatcher struct {
+	out     *lineWriter
+	pending []byte
+}
+
+const lineBatchBytes = 60 << 10
+
+// put adds a line. Like flush, it returns false if the client has disconnected.
+func (b *lineBatcher) put(line []byte) bool {
+	b.pending = append(append(b.pending, line...), '\n')
+	return len(b.pending) < lineBatchBytes || b.flush()
+}
+
+func (b *lineBatcher) flush() bool {
+	lines := bytes.TrimSuffix(b.pending, []byte("\n"))
+	b.pending = b.pending[:0]
+	return len(lines) == 0 || b.out.put(lines)
+}

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,20 +86,26 @@ func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *out
 	query.Missing = func(hosts []string) { missing = append(missing, hosts...) }
 	defer func() { printMissingHosts(c, missing, hasEvents) }()
 
-	shown := newEventDeduper()
+	shown, out := newEventDeduper(), bufio.NewWriterSize(c.out, 32<<10)
 	for e, err := range c.mesh().Events(ctx, query) {
 		if ctx.Err() != nil {
 			break // the user interrupted
 		}
 		if err == nil {
 			hasEvents[e.Host()] = true
-			err = printEvent(c, e, f, shown)
+			err = printEvent(c, out, e, f, shown)
+		}
+		if err != nil || query.Follow {
+			err = cmp.Or(err, out.Flush())
 		}
 		if err != nil {
 			return err
 		}
 	}
 
+	if err := out.Flush(); err != nil {
+		return err
+	}
 	if query.Follow && ctx.Err() == nil {
 		return errors.New("follow events: the agent ended the stream; run it again with --since to go on")
 	}
@@ -116,11 +125,11 @@ func printMissingHosts(c *cli, hosts []string, hasEvents map[string]bool) {
 
 // printEvent prints one event. Text output skips duplicates. JSON output keeps them, so that no sequence number is
 // missing.
-func printEvent(c *cli, e client.Event, f *outputFormat, shown *eventDeduper) (err error) {
+func printEvent(c *cli, out io.Writer, e client.Event, f *outputFormat, shown *eventDeduper) (err error) {
 	if f.isJSON() {
-		_, err = fmt.Fprintf(c.out, "%s\n", e.JSON)
+		_, err = fmt.Fprintf(out, "%s\n", e.JSON)
 	} else if shown.markSeen(e.Event) {
-		_, err = fmt.Fprintln(c.out, eventLine(c, e.Event, f.isWide()))
+		_, err = fmt.Fprintln(out, eventLine(c, e.Event, f.isWide()))
 	}
 	return err
 }
