@@ -251,9 +251,11 @@ func (m *meshMember) commitMeshCreation(ctx context.Context) error {
 	for _, cmd := range m.founding {
 		for {
 			var res state.Result
+			var elected <-chan struct{}
 			err := consensus.ErrStopped
 			node := m.raft.Node() // fetched on each attempt, because the Raft node is replaced after a failure
 			if node != nil {
+				elected = node.Leadership()
 				res, err = node.Apply(ctx, cmd)
 			}
 			if err == nil && (res.Err == nil || cmd.Found != nil && node.State().MeshID() == cmd.Found.MeshID) {
@@ -262,8 +264,11 @@ func (m *meshMember) commitMeshCreation(ctx context.Context) error {
 			if err == nil {
 				return fmt.Errorf("found mesh: %w", res.Err)
 			}
-			if !retry.Wait(ctx) {
+			select {
+			case <-ctx.Done():
 				return nil
+			case <-elected:
+			case <-time.After(retry.Next()):
 			}
 		}
 	}

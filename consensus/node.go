@@ -251,7 +251,7 @@ func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
 		return nil, nil, errors.Join(fmt.Errorf("run consensus: %w", err), transport.Close(), n.store.Close())
 	}
 
-	if n.restartsAsOnlyVoter(r) {
+	if n.isOnlyVoter(r) {
 		n.skipHeartbeatTimeout(r)
 	}
 	n.transport.Store(transport)

@@ -16,16 +16,15 @@ func (n *Node) RescaleTimeouts() {
 	}
 }
 
-// restartsAsOnlyVoter reports whether this server has been through an election before, and no other server has a vote.
-func (n *Node) restartsAsOnlyVoter(r *raft.Raft) bool {
-	const bootstrapTerm = 1
+// isOnlyVoter reports whether this server has a vote, and no other server has one.
+func (n *Node) isOnlyVoter(r *raft.Raft) bool {
 	var voters []raft.ServerID
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			voters = append(voters, s.ID)
 		}
 	}
-	return r.CurrentTerm() > bootstrapTerm && slices.Equal(voters, []raft.ServerID{raft.ServerID(n.id)})
+	return slices.Equal(voters, []raft.ServerID{raft.ServerID(n.id)})
 }
 
 // skipHeartbeatTimeout makes a server that has just started begin an election at once. The only voter would otherwise wait

@@ -123,7 +123,7 @@ func New(cfg Config) *Leader {
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterManager{
-		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, connections: m.Links, log: log,
+		ports: l.ports, pool: m.Pool, tags: cfg.Tags, schedule: voterCheckSchedule{pace: m.Pace}, reports: l.reports, connections: m.Links, log: log,
 		backoff: voterRequestBackoff{hosts: map[string]raftStartStopAttempts{}}, retiring: map[string]time.Time{},
 	}
 	return l
@@ -282,16 +282,24 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 
 		due := time.After(maxWait)
 		sleep.For(ctx, minPause)
-		select {
-		case <-ctx.Done():
-		case <-node.Changed(index):
-		case <-leadershipChanged:
-		case <-reported:
-		case <-freezeChanged:
-		case <-membersChanged:
-		case <-due:
-		case ask := <-l.permittedStops.requests:
-			l.answerStopRequest(node.State(), ask)
+		for {
+			select {
+			case <-l.voters.schedule.earlyCheckDue(): // the planner has nothing new to decide
+				doneWorking = node.TrackDiskOperation()
+				l.voters.reconcile(ctx, node, term)
+				doneWorking()
+				continue
+			case <-ctx.Done():
+			case <-node.Changed(index):
+			case <-leadershipChanged:
+			case <-reported:
+			case <-freezeChanged:
+			case <-membersChanged:
+			case <-due:
+			case ask := <-l.permittedStops.requests:
+				l.answerStopRequest(node.State(), ask)
+			}
+			break
 		}
 	}
 }

@@ -16,13 +16,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
 
-// voterCheckInterval is how often the leader checks its set of voters. In a large mesh the interval grows to
-// voterCheckPerHost for each host.
-const (
-	voterCheckInterval = time.Second
-	voterCheckPerHost  = time.Millisecond
-)
-
 // retireRequestTTL is how long a host counts as leaving after its last request to leave.
 const retireRequestTTL = 30 * time.Second
 
@@ -31,11 +24,10 @@ const retireRequestTTL = 30 * time.Second
 type voterManager struct {
 	pool             *gossip.Pool
 	tags             *mesh.Tags
-	pace             mesh.AdaptiveTiming
 	reports          *HostReports
 	connections      *mesh.HostConnections
 	log              *slog.Logger
-	nextCheck        time.Time
+	schedule         voterCheckSchedule
 	calls            sync.WaitGroup // requests in flight
 	backoff          voterRequestBackoff
 	ports            *closedPorts
@@ -62,13 +54,12 @@ func (v *voterManager) isRetiring(hostID string, now time.Time) bool {
 }
 
 // reconcile makes at most one change to the set of voters. The caller must be the leader in the given Raft term. It does
-// nothing until voterCheckInterval has passed since the last check.
+// nothing until the schedule has a check due.
 func (v *voterManager) reconcile(ctx context.Context, node *consensus.Node, term uint64) {
 	now := time.Now()
-	if now.Before(v.nextCheck) {
+	if !v.schedule.beginCheck(now, v.pool.Changed()) {
 		return
 	}
-	v.nextCheck = now.Add(max(v.pace.ScaleByLoad(voterCheckInterval), v.pace.ScaleByHostCount(voterCheckPerHost)))
 
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -83,7 +74,7 @@ func (v *voterManager) reconcile(ctx context.Context, node *consensus.Node, term
 
 	if plan.Done {
 		v.log.Info("voters changed", "step", plan.Step.Kind, "hosts", hostsOf(plan.Step.Servers, candidates), "why", plan.Step.Why, "target", plan.Target)
-		v.nextCheck = now
+		v.schedule.expectNextStep(time.Now())
 	}
 	for _, host := range plan.Start {
 		v.sendOrder(ctx, state, host, peerapi.VoterRequest{Run: true, Term: term}, now)
@@ -189,7 +180,9 @@ func (v *voterManager) sendOrder(ctx context.Context, state *state.State, host s
 		return
 	}
 
-	if !req.Run {
+	if req.Run {
+		v.schedule.expectNextStep(now)
+	} else {
 		req.Server = m.Tags[mesh.TagRaftID]
 	}
 	req, err := mesh.SignVoterRequest(state, host, req)
