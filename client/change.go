@@ -184,7 +184,7 @@ func (c *Client) awaitCondition(ctx context.Context, g waitCondition, bound wait
 			return last.result, last.finalError()
 		}
 
-		c.showProgress(last.waitReason + last.details)
+		c.cfg.Notify(Notice{Kind: NoticeProgress, Text: last.waitReason + last.details, Watching: last.watching})
 		// A fast stream of changes must not become a fast stream of reads.
 		if w.cursor == "" || isCode(err, api.CodeNotFound) {
 			sleep.For(waiting, retryPause)

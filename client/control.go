@@ -121,7 +121,7 @@ func (a controlAction) judgeStart(st AppStatus) progressVerdict {
 		v = a.judgeEachCopy(st, copies)
 	}
 	if i := slices.IndexFunc(copies, func(cp CopyStatus) bool { return cp.Settling }); i >= 0 && v.done {
-		return progressVerdict{waitReason: copies[i].ID + " on " + copies[i].Host + " must stay ready for update.healthy_for"}
+		return progressVerdict{waitReason: copies[i].ID + " on " + copies[i].Host + " must stay ready for update.healthy_for", watching: true}
 	}
 	return v
 }
@@ -209,7 +209,7 @@ func judgeAppConverged(st AppStatus) progressVerdict {
 	if st.State == topology.AppSteady && len(st.Copies) == 0 && st.Kind == intent.KindPerHost {
 		return judgeAppWithoutCopies(st)
 	}
-	return progressVerdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st)}
+	return progressVerdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st), watching: statustext.IsOnlyWatched(st)}
 }
 
 // judgeRun checks the outcome of the run that a restart of a job began.

@@ -7,6 +7,8 @@ import "fmt"
 type Notice struct {
 	Kind NoticeKind
 	Text string
+	// Watching is set in a NoticeProgress while all copies are ready, and only have to stay so for update.healthy_for.
+	Watching bool
 }
 
 // NoticeKind classifies a Notice, so that the caller can choose how to show it.
@@ -22,8 +24,8 @@ const (
 	NoticeNote     NoticeKind = "note"     // a remark, such as that input is ignored or a rollback has begun
 )
 
-func (c *Client) showProgress(text string) { c.cfg.Notify(Notice{NoticeProgress, text}) }
+func (c *Client) showProgress(text string) { c.cfg.Notify(Notice{Kind: NoticeProgress, Text: text}) }
 
 func (c *Client) notifyf(kind NoticeKind, format string, args ...any) {
-	c.cfg.Notify(Notice{kind, fmt.Sprintf(format, args...)})
+	c.cfg.Notify(Notice{Kind: kind, Text: fmt.Sprintf(format, args...)})
 }

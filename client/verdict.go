@@ -21,6 +21,7 @@ type progressVerdict struct {
 	shortfall error         // if done is set: the part of the request that could not be met
 	onTimeout error         // replaces the error of a timeout
 	note      string        // a message to report at once, unless the goal is reached
+	watching  bool          // all copies are ready, and only have to stay so
 
 	result Result // the outcome if done is set; Change.Wait fills in Result.Apps
 }

@@ -45,6 +45,7 @@ func judgeRollout(versions map[string]string, list []AppStatus) progressVerdict 
 		}
 
 		if !v.done {
+			all.watching = v.watching && (all.watching || len(missing) == 0)
 			missing = append(missing, v.waitReason)
 			fetching = append(fetching, fetchProgressLines(st)...)
 			marks.WriteString(app + v.progressFingerprint)
@@ -151,6 +152,7 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 	}
 
 	v := progressVerdict{waitReason: statustext.NotSteady(st), progressFingerprint: rolloutProgressFingerprint(version, st)}
+	v.watching = statustext.IsOnlyWatched(st)
 	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
 		v.progressFingerprint += " slow" // count this as progress, so that a slow starter gets a fresh timeout
 		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass",

@@ -21,6 +21,9 @@ func NotSteady(st topology.AppStatus) string {
 	if st.State == topology.AppRolling && st.Why != "" {
 		return parts[0] + ": " + textfile.OneLine(st.Why) + unreadyNewCopySuffix(st)
 	}
+	if IsOnlyWatched(st) {
+		return parts[0] + ": all copies are ready, and are being watched"
+	}
 	for _, cp := range st.Copies {
 		if !cp.Ready && !cp.Done || cp.Version != st.Version {
 			parts = append(parts, Copy(cp))
@@ -31,6 +34,18 @@ func NotSteady(st topology.AppStatus) string {
 		parts = append(parts, textfile.OneLine(st.Why))
 	}
 	return strings.Join(parts, ": ")
+}
+
+// IsOnlyWatched reports whether a change waits for nothing but that the copies stay ready for update.healthy_for.
+func IsOnlyWatched(st topology.AppStatus) bool {
+	settling := false
+	for _, cp := range st.Copies {
+		if !cp.Ready && !cp.Done || cp.Version != st.Version {
+			return false
+		}
+		settling = settling || cp.Settling
+	}
+	return settling && st.Why == "" && (st.State == topology.AppPending || st.State == topology.AppRolling)
 }
 
 // unreadyNewCopySuffix returns a suffix with the reason why a running copy of the declared version is

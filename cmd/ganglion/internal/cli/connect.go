@@ -36,6 +36,9 @@ func (c *cli) agentTarget() (login.AgentEndpoint, error) {
 func (c *cli) printNotice(n client.Notice) {
 	if n.Kind == client.NoticeProgress {
 		c.showProgress(n.Text)
+		if n.Watching && c.progressLog != nil {
+			c.progressLog.printEarly()
+		}
 		return
 	}
 	c.showProgress("")

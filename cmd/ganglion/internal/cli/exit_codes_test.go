@@ -239,3 +239,25 @@ func TestAPipeGetsAFewLinesAboutALongWait(t *testing.T) {
 		}
 	})
 }
+
+func TestAPipeLearnsThatAllCopiesAreReadyAndWatched(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		for healthyFor, want := range map[intent.Duration]string{
+			intent.DefaultHealthyFor: "web is pending, 3 of 3 ready: all copies are ready, and are being watched\n",
+			intent.Second:            "",
+		} {
+			app := virtual.App("web", 3)
+			app.Update.HealthyFor = healthyFor
+
+			var out, log bytes.Buffer
+			c := &cli{in: strings.NewReader(declared(t, app, "1")), out: &out, errs: &log, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+			c.progressLog = &progressLog{mu: &c.stderrMu, out: &log, begun: time.Now()}
+			code := c.run(t.Context(), []string{"apply", "-"})
+			if _, got, _ := strings.Cut(log.String(), "] "); code != 0 || got != want {
+				t.Errorf("healthy_for %s: exit %d:\n%s%s", healthyFor, code, &log, &out)
+			}
+			expect(t, m, 0, "", "", "delete web --yes")
+		}
+	})
+}

@@ -13,6 +13,8 @@ import (
 const (
 	// progressLogInterval is the time until the first line about a wait, and the least time between two lines.
 	progressLogInterval = 10 * time.Second
+	// progressLogEarly is the time until the line of printEarly.
+	progressLogEarly = 2 * time.Second
 	// progressLogRepeat is the time after which a progress message is printed again, although it has not changed.
 	progressLogRepeat = time.Minute
 )
@@ -25,6 +27,7 @@ type progressLog struct {
 
 	text      string      // the present message; empty if the command does not wait
 	timer     *time.Timer // runs while there is a message
+	wasEarly  bool        // printEarly has been called in this wait
 	printed   string
 	printedAt time.Time
 }
@@ -35,9 +38,19 @@ func (l *progressLog) set(text string) {
 	switch {
 	case text == "" && l.timer != nil:
 		l.timer.Stop()
-		l.timer = nil
+		l.timer, l.wasEarly = nil, false
 	case text != "" && l.timer == nil:
 		l.timer = time.AfterFunc(progressLogInterval, l.print)
+	}
+}
+
+// printEarly brings the next line forward, once in each wait. It serves a wait that would otherwise end without a word.
+func (l *progressLog) printEarly() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.timer != nil && !l.wasEarly {
+		l.wasEarly = true
+		l.timer.Reset(progressLogEarly)
 	}
 }
 
