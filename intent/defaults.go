@@ -2,6 +2,9 @@ package intent
 
 import "slices"
 
+// DefaultHealthyFor is the default of Update.HealthyFor.
+const DefaultHealthyFor = 5 * Second
+
 // Kind returns how the app's copies are counted: replicated, per_host, singleton,
 // schedule or once.
 func (a App) Kind() string {
@@ -81,7 +84,7 @@ func (a App) WithDefaults() App {
 	setDefault(&a.Restart.BackoffMax, 60*Second)
 	setDefault(&a.Update.Strategy, StrategyRolling)
 	setDefault(&a.Update.Parallel, 1)
-	setDefault(&a.Update.HealthyFor, 5*Second)
+	setDefault(&a.Update.HealthyFor, DefaultHealthyFor)
 	setDefault(&a.Update.Deadline, 2*Minute)
 	if a.RunsOnce() { // a rollback would run the earlier version again
 		setDefault(&a.Update.OnFailure, OnFailureHold)

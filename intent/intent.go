@@ -208,7 +208,7 @@ type Update struct {
 	Strategy   string   `json:"strategy,omitempty"`                   // StrategyRolling (the default) or StrategyBlueGreen
 	Parallel   int      `json:"parallel,omitempty" hcl:",nonzero"`    // copies changed at a time; default 1
 	Canary     int      `json:"canary,omitempty"`                     // copies that must run a new version successfully before the others get it
-	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // how long an updated copy must stay ready before the next is updated; default 5s
+	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // how long an updated copy must stay ready; default 5s, with which most apps wait that long only for the first two copies and the last
 	Deadline   Duration `json:"deadline,omitempty" hcl:",nonzero"`    // time within which an updated copy must become ready, or it has failed; default 2m
 	// OnFailure is OnFailureRollback, OnFailureHold or OnFailureForward. The default rolls back, but holds if the app stops
 	// first and another program has changed its data.

@@ -14,16 +14,36 @@ func (v *meshView) comparisonFailureReason(a *appPlan) string {
 		return ""
 	}
 
-	var sum state.TrafficComparison
-	for _, h := range v.hosts {
-		if o := h.obs.Trials[a.Spec.Name]; o.Compared != nil && o.Started == a.Rollout.Started {
-			sum = sum.Plus(*o.Compared)
-		}
-	}
+	sum, _ := v.comparedRequests(a)
 	if !sum.FailsVersion() {
 		return ""
 	}
 	failed, _ := sum.Failures()
 	return fmt.Sprintf("%d of %d requests to version %s failed, while the old copies served %d of %d",
 		failed, sum.Requests, a.Version, sum.OldRequests-sum.OldFailed, sum.OldRequests)
+}
+
+// requestsAllowShortProofs reports whether a rollout can speed up without escaping the comparison, which needs old copies and
+// enough requests. That is so if the new version serves its requests well, or if the app gets none.
+func (v *meshView) requestsAllowShortProofs(a *appPlan) bool {
+	if !a.RolloutComparesVersions() {
+		return true
+	}
+	sum, hasTraffic := v.comparedRequests(a)
+	return !hasTraffic || sum.NewVersionSucceeds()
+}
+
+// comparedRequests sums up the comparisons of all hosts, and reports whether any copy has had a request during the rollout.
+func (v *meshView) comparedRequests(a *appPlan) (sum state.TrafficComparison, hasTraffic bool) {
+	for _, h := range v.hosts {
+		o := h.obs.Trials[a.Spec.Name]
+		if o.Started != a.Rollout.Started {
+			continue
+		}
+		hasTraffic = hasTraffic || o.Requests > 0 || o.OldRequests > 0
+		if o.Compared != nil {
+			sum = sum.Plus(*o.Compared)
+		}
+	}
+	return sum, hasTraffic
 }

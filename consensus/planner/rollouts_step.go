@@ -9,6 +9,7 @@ import (
 // step moves copies off hosts they cannot stay on, and changes the next copies
 // to the current version, as many as the update policy allows.
 func (p *rolloutPlanner) step(a *appPlan) {
+	p.shortenProofs(a)
 	t := a.countDisruptions()
 	p.moves.startMoves(a, &t)
 	if !a.mayContinueRollout() || a.halted || a.Stopped || a.isAwaitingBlueGreenCutover() {

@@ -187,6 +187,7 @@ type copyPlan struct {
 	// healthy is true once the copy has stayed ready for the time set in update.healthy_for. During a rolling update, the
 	// new version must also meet max_error_rate, if that is set.
 	healthy       bool
+	hasShortProof bool   // the copy is healthy after shortProofTime; see shortenProofs
 	done          bool   // the copy has exited with 0 under restart.on = "failure", and counts as healthy
 	changed       bool   // the current planning pass has already changed this copy
 	runEnded      bool   // the copy's job run has ended, so it reserves no resources

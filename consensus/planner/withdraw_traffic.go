@@ -27,7 +27,7 @@ func (p *rolloutPlanner) withdrawTrafficFromNextCopies(a *appPlan) {
 			soon++
 		default:
 			if late++; c.ready {
-				p.draft.wakeAfter(a.healthyFor - delay - c.obs.ReadyFor)
+				p.draft.wakeAfter(c.timeUntilHealthy() - delay)
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func (a *appPlan) stopsFirst() bool { return a.Spec.Update.Order == intent.Order
 // becomesHealthyWithin reports whether a ready copy is on track to count as healthy within the given time. It returns false
 // for a copy that has restarted or flapped.
 func (c *copyPlan) becomesHealthyWithin(d time.Duration) bool {
-	return c.countsForMinReady() && c.obs.Restarts == 0 && c.obs.BestReady <= c.obs.ReadyFor && c.obs.ReadyFor+d >= c.app.healthyFor
+	return c.countsForMinReady() && !c.hasFaltered() && c.timeUntilHealthy() <= d
 }
 
 // newVersionCanTakeTraffic reports whether copies of the new version, on any host, can take all connections of this copy: the network

@@ -8,9 +8,12 @@ const (
 	minComparedOldRequests = 10
 	// An outage can look like a fault of the new version in the period in which it begins, and in the one in which it ends.
 	minBadPeriods = 3
-	// The old copies succeed while at most one in so many of their requests fails.
-	oldFailureShare = 10
+	// Copies succeed while at most one in so many of their requests fails.
+	toleratedFailureShare = 10
 )
+
+// minRequestsForSuccess is the evidence that a comparison needs to say that a version succeeds.
+const minRequestsForSuccess = 5
 
 // TrafficComparison counts the requests to an app's new version and to its old copies, over the periods of a rollout in which
 // both got some. A request has failed if its status is 5xx, or its client has given up.
@@ -57,7 +60,13 @@ func (c TrafficComparison) Failures() (all, ofOneClient uint64) {
 }
 
 func (c TrafficComparison) oldCopiesSucceed() bool {
-	return oldFailureShare*c.OldFailed <= c.OldRequests
+	return toleratedFailureShare*c.OldFailed <= c.OldRequests
+}
+
+// NewVersionSucceeds reports whether the new version has had some requests, and has served nearly all of them.
+func (c TrafficComparison) NewVersionSucceeds() bool {
+	failed, _ := c.Failures()
+	return c.Requests >= minRequestsForSuccess && toleratedFailureShare*failed <= c.Requests
 }
 
 // FailsVersion reports whether most requests to the new version fail while those to the old copies succeed. It leaves out the

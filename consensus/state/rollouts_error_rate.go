@@ -14,7 +14,8 @@ type TrialObs struct {
 	Counted  time.Duration // the time that the counts cover
 	Age      time.Duration // how long ago these counts were taken
 
-	Compared *TrafficComparison // nil if the host has compared no requests; read-only
+	OldRequests uint64             // requests to the old copies; counted only for a comparison
+	Compared    *TrafficComparison // nil if the host has compared no requests; read-only
 }
 
 // RolloutWatchesErrorRate reports whether failed requests to the app's new version currently count against update.max_error_rate.

@@ -85,10 +85,11 @@ func (u *update) awaitWithdrawal() Span {
 	return spans[len(spans)-1]
 }
 
-// Four new copies start for half a second each, and are ready for healthy_for. Nothing else takes time.
+// Four new copies start for half a second each. The third is ready for a second, and the others for healthy_for. Nothing
+// else takes time.
 func TestRollingUpdateTakesOnlyAsLongAsNewCopiesNeedToBeHealthy(t *testing.T) {
 	runUpdate(t, func(t *testing.T, u *update) {
-		for u.m.History().Now < u.begun+22400*time.Millisecond {
+		for u.m.History().Now < u.begun+18400*time.Millisecond {
 			var list []api.Endpoint
 			u.m.must("read endpoints", u.m.Get(t.Context(), "/v1/endpoints/web", nil, &list))
 			u.note(func(id workload.CopyID) bool {
@@ -102,8 +103,9 @@ func TestRollingUpdateTakesOnlyAsLongAsNewCopiesNeedToBeHealthy(t *testing.T) {
 			t.Errorf("not done: %+v, %v", st.Rollout, err)
 		}
 		spans := u.m.History().Spans
+		proofs := []time.Duration{5500 * time.Millisecond, 5500 * time.Millisecond, 1500 * time.Millisecond}
 		for _, old := range spans[:3] {
-			if before := spans[3+old.Copy.N]; old.To-before.From < 5500*time.Millisecond {
+			if before := spans[3+old.Copy.N]; old.To-before.From < proofs[old.Copy.N] {
 				t.Errorf("%v stopped before %v was healthy", old, before)
 			}
 		}

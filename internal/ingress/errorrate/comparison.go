@@ -11,6 +11,8 @@ import (
 type versionComparer struct {
 	ended state.TrafficComparison // the sum of all periods that have ended
 	open  state.TrafficComparison // the requests to the new version since then
+
+	oldRequests uint64 // all requests to the old copies, also outside of the periods
 }
 
 // add takes the requests of all apps since the last reading.
@@ -25,6 +27,7 @@ func (c *versionComparer) add(requests []api.Traffic, app, newVersion string) {
 			old.OldRequests, old.OldFailed = old.OldRequests+t.Requests(), old.OldFailed+t.Errors()+t.Abandoned
 		}
 	}
+	c.oldRequests += old.OldRequests
 	if c.open.Requests > 0 && old.OldRequests > 0 {
 		c.ended, c.open = c.ended.WithPeriod(c.open.Plus(old)), state.TrafficComparison{}
 	}

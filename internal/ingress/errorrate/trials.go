@@ -128,7 +128,10 @@ func (c *RolloutRequestCounter) Reports() (list []peerapi.TrialReport) {
 	defer c.mu.Unlock()
 	for _, app := range slices.Sorted(maps.Keys(c.rollouts)) {
 		t := c.rollouts[app]
-		r := peerapi.TrialReport{App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, AgeMS: time.Since(t.last).Milliseconds()}
+		r := peerapi.TrialReport{
+			App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, OldRequests: t.comparer.oldRequests,
+			AgeMS: time.Since(t.last).Milliseconds(),
+		}
 		if !t.first.IsZero() {
 			r.CountedMS = t.last.Sub(t.first).Milliseconds()
 		}

@@ -27,8 +27,9 @@ func TestReportsKeepTheJSONOfTheLastRelease(t *testing.T) {
 
 // sentOnlyOnRequest holds the keys that release 0.6 lacks. A host sends one only if the leader asks for it, which a leader of 0.6 cannot.
 var sentOnlyOnRequest = map[string]bool{
-	"compared": true, // asked for by names.MonitoredRollout.Compares
-	"sources":  true, // asked for by names.Table.Members
+	"compared":     true, // asked for by names.MonitoredRollout.Compares
+	"old_requests": true, // likewise
+	"sources":      true, // asked for by names.Table.Members
 }
 
 // noLongerSent matches the optional keys of release 0.6 that this release ignores.

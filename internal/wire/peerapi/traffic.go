@@ -29,14 +29,15 @@ type TrialReport struct {
 	CountedMS int64  `json:"counted_ms"`
 	AgeMS     int64  `json:"age_ms"`
 
-	Compared *state.TrafficComparison `json:"compared,omitempty"` // read-only
+	OldRequests uint64                   `json:"old_requests,omitempty"`
+	Compared    *state.TrafficComparison `json:"compared,omitempty"` // read-only
 }
 
 // Obs converts the request counts to the form that the leader's rollout logic reads. The argument is the time since the
 // report arrived.
 func (r TrialReport) Obs(age time.Duration) state.TrialObs {
 	return state.TrialObs{
-		Started: r.Started, Requests: r.Requests, Errors: r.Errors, Compared: r.Compared,
+		Started: r.Started, Requests: r.Requests, Errors: r.Errors, OldRequests: r.OldRequests, Compared: r.Compared,
 		Counted: time.Duration(r.CountedMS) * time.Millisecond, Age: time.Duration(r.AgeMS)*time.Millisecond + age,
 	}
 }
