@@ -21,7 +21,8 @@ import (
 // operation is one row of BenchmarkCostOfCommands: the same work by the command, by its route and by its Go call. Each of the
 // three may be absent. Commands and scripts run in the directory of the first host.
 //
-// In all texts, $N is a number that is new in each run, $INTENTS is declared as JSON, and $PREPARED is the output of prepare.
+// In all texts, $N is a number that is new in each run, $ADDR is the address of the host, $INTENTS is the field declared as
+// JSON, and $PREPARED is the output of the field prepare.
 type operation struct {
 	command string // the arguments of ganglion
 	stdin   string
@@ -125,7 +126,7 @@ func (m *costMesh) prepareRun(op operation) error {
 }
 
 func (m *costMesh) expand(text string) string {
-	return strings.NewReplacer("$N", strconv.Itoa(m.runs), "$INTENTS", m.intentsJSON, "$PREPARED", m.prepared).Replace(text)
+	return strings.NewReplacer("$N", strconv.Itoa(m.runs), "$ADDR", m.host.Addr, "$INTENTS", m.intentsJSON, "$PREPARED", m.prepared).Replace(text)
 }
 
 // awaitIdle waits until the agents use less than a tenth of a core.

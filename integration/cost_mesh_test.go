@@ -266,7 +266,7 @@ func (m *costMesh) deployProjects(repository string) {
 		ganglion apply --set loud noisy.hcl
 		ganglion backup now db
 		token=$(ganglion token create --role operator --grant read:shop --grant 'write:s*' --grant read:loud --grant read:broken)
-		env ` + strings.Join(m.loginEnv(), " ") + ` ganglion login ` + h.Addr + ` --token "$token"`}))
+		env ` + strings.Join(m.loginEnv(), " ") + ` ganglion login $ADDR --token "$token"`}))
 
 	for range m.size.releases {
 		m.check(m.prepareRun(operation{declared: numbered(siteApp, 0, 5)}))

@@ -78,7 +78,7 @@ func readsOfState() []operation {
 		return errorOf(m.Plan(m.ctx, declared, ganglion.WhatIf{}))
 	}
 	return []operation{
-		{label: "nothing, for a second", call: func(*costMesh) error { time.Sleep(time.Second); return nil }},
+		{label: "idle for a second", call: func(*costMesh) error { time.Sleep(time.Second); return nil }},
 		{command: "version", route: "GET /v1/version", call: callWithContext((*ganglion.Client).Version)},
 		{command: "status", route: "GET /v1/status", call: callWithContext((*ganglion.Client).Apps)},
 		{command: "status web", route: "GET /v1/status?app=web", call: callWith((*ganglion.Client).Status, "web")},
@@ -243,7 +243,7 @@ func changesOfApps() []operation {
 			command: "delete preview --yes", declared: numbered(sleepers("preview%d", 0), 0, 5), prepare: "ganglion apply --set preview declared.hcl",
 			call: func(m *costMesh) error { return awaitChange(m.DeleteSet(m.ctx, "preview")) },
 		},
-		{command: "stop worker", prepare: "ganglion start worker", route: "POST /v1/apps/worker/stop", call: control(ganglion.Stop)},
+		{command: "stop worker", prepare: "ganglion start worker --detach", route: "POST /v1/apps/worker/stop", call: control(ganglion.Stop)},
 		{command: "start worker", prepare: "ganglion stop worker", route: "POST /v1/apps/worker/start", call: control(ganglion.Start)},
 		{command: "restart worker", prepare: "ganglion start worker", route: "POST /v1/apps/worker/restart", call: control(ganglion.Restart)},
 		{
@@ -256,7 +256,7 @@ func changesOfApps() []operation {
 }
 
 func changesOfData() []operation {
-	const tar = "mkdir floor$N; tar -C tree -c . | tar -C floor$N -x; sync -f floor$N"
+	const tar = "mkdir floor$N; tar -C tree -cf - . | tar -C floor$N -xf -; sync -f floor$N"
 	const fillVolume = "test -e filled || { ganglion cp tree files:data/filled; touch filled; }"
 	return []operation{
 		{command: "cp tree files:data/tree$N", prepare: "sync -f .", floor: tar, call: func(m *costMesh) error {
@@ -306,7 +306,7 @@ func changesOfTheMesh() []operation {
 			command: "token revoke $PREPARED", prepare: createToken + ` -o json | grep -o '"id": *"[^"]*' | cut -d'"' -f4`,
 			route: "DELETE /v1/tokens/$PREPARED", call: func(m *costMesh) error { return errorOf(m.RevokeToken(m.ctx, m.prepared)) },
 		},
-		{label: "login", command: "login 10.88.0.1 --dir login$N --token $PREPARED", prepare: createToken},
+		{label: "login", command: "login $ADDR --dir login$N --token $PREPARED", prepare: createToken},
 		{command: "emit deployed", route: `POST /v1/local/events {"name":"deployed"}`, call: callWith((*ganglion.Client).Emit, "deployed")},
 		{command: "reflex mute short --for 1s", route: `POST /v1/local/reflexes/mute {"name":"short","for_ms":1000}`, call: func(m *costMesh) error {
 			return m.Local().MuteReflex(m.ctx, api.ReflexMute{ReflexAbout: rule, ForMS: 1000})

@@ -123,8 +123,8 @@ func newPiece(capacity int64) []byte {
 	return make([]byte, 0, capacity)
 }
 
-// advance marks n more bytes of the first piece as sent, and returns the piece to its pool if they were its last.
-func (u *upload) advance(n int) {
+// markSent skips n more bytes of the first piece, and returns the piece to its pool if they were its last.
+func (u *upload) markSent(n int) {
 	piece := u.pieces[0]
 	if u.offset += n; u.offset < len(piece) {
 		return
@@ -141,7 +141,7 @@ func (u *upload) advance(n int) {
 func (u *upload) Read(p []byte) (int, error) {
 	for len(u.pieces) > 0 {
 		n := copy(p, u.pieces[0][u.offset:])
-		if u.advance(n); n > 0 || len(p) == 0 {
+		if u.markSent(n); n > 0 || len(p) == 0 {
 			return n, nil
 		}
 	}
@@ -154,7 +154,7 @@ func (u *upload) writePieces(w io.Writer, limit int64) (written int64, err error
 	for len(u.pieces) > 0 && written < limit && err == nil {
 		unsent, n := u.pieces[0][u.offset:], 0
 		n, err = w.Write(unsent[:min(int64(len(unsent)), limit-written)])
-		u.advance(n)
+		u.markSent(n)
 		written += int64(n)
 	}
 	return written, err
