@@ -34,20 +34,18 @@ func BenchmarkCostOfCommands(b *testing.B) {
 	if err != nil {
 		b.Fatalf("-cost-rows: %v", err)
 	}
+	operations := slices.DeleteFunc(costOperations(), func(op operation) bool { return !rows.MatchString(op.name()) })
 	young := startCostMesh(b, meshSize{noisy: 2, outputBytes: 100e3, releases: 3, requests: 20})
-	old := sync.OnceValue(func() *costMesh {
-		return startCostMesh(b, meshSize{
+
+	if stalled := rows.MatchString("stalled readers"); stalled || len(operations) > 0 {
+		old := startCostMesh(b, meshSize{
 			apps: *costApps, eventBytes: *costEventsMB << 20, noisy: *costNoisy, outputBytes: *costOutputMB * 1e6,
 			releases: *costReleases, requests: *costRequests,
 		})
-	})
-
-	operations := slices.DeleteFunc(costOperations(), func(op operation) bool { return !rows.MatchString(op.name()) })
-	if len(operations) > 0 {
-		compareMeshes(operations, young, old())
-	}
-	if rows.MatchString("stalled readers") {
-		old().measureStalledReaders()
+		compareMeshes(operations, young, old)
+		if stalled {
+			old.measureStalledReaders()
+		}
 	}
 	if rows.MatchString("updates") {
 		young.measureUpdates()

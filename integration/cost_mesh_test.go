@@ -121,7 +121,7 @@ const brokenApp = `app "crash%d" {
 // noisyApp takes the count and the number of lines, each of noisyLineBytes.
 const noisyApp = `app "noisy" {
   count = %d
-  run { command = ["sh", "-c", "seq -f 'level=info msg=served method=GET path=/api/entries status=200 took=12ms id=%%08.0f' %d; echo full; exec sleep 100000"] }
+  run { command = ["sh", "-c", "seq -f 'level=info msg=served method=GET path=/api/entries status=200 took=12ms id=%%08.0f' %d; touch $STATE_DIR/full; exec sleep 100000"] }
   update { healthy_for = "100ms" }
 }
 `
@@ -273,8 +273,8 @@ func (m *costMesh) deployProjects(repository string) {
 		m.check(m.apply("declared.hcl", "site"))
 	}
 	waittest.Within(m.b, 5*time.Minute, "the noisy copies have written all", func() error {
-		if full := strings.Count(h.Must("logs", "noisy", "-n", strconv.Itoa(m.size.noisy), "--grep", "^full"), "\n"); full != m.size.noisy {
-			return fmt.Errorf("only %d have", full)
+		if full := must(filepath.Glob(m.path("../h?/data/apps/noisy/*/state/full"))); len(full) != m.size.noisy {
+			return fmt.Errorf("only %d have", len(full))
 		}
 		return nil
 	})
