@@ -87,7 +87,7 @@ func openDiskWatch(ctx context.Context, work string) (_ *diskWatch, err error) {
 	return w, nil
 }
 
-// checkKernelRelease refuses kernels in which sync_file_range may skip pages (before 5.2), or statx hides DAX (before 5.8).
+// checkKernelRelease refuses kernels in which statx hides DAX.
 func checkKernelRelease() error {
 	var name unix.Utsname
 	var major, minor int

@@ -134,16 +134,21 @@ const maxExtents = 1 << 19
 // From linux/fiemap.h.
 const (
 	ioctlFiemap     = 0xc020660b
+	fiemapSync      = 0x1
 	extentLast      = 0x1
 	extentUnknown   = 0x2
 	extentDelayed   = 0x4
 	extentUnwritten = 0x800
 )
 
-type fiemapRequest struct {
+type fiemapHeader struct {
 	start, length           uint64
 	flags, mapped, count, _ uint32
-	extents                 [256]struct {
+}
+
+type fiemapRequest struct {
+	fiemapHeader
+	extents [256]struct {
 		logical, physical, length int64
 		_                         [2]uint64
 		flags                     uint32

@@ -148,16 +148,6 @@ func (s *scanPass) statForRead(f *os.File) (a attr, mtimeReliable bool, err erro
 	return a, mtimeReliable && !s.tree.changedRecently(a, now), err
 }
 
-// flushDirtyPages writes a file's dirty pages to disk, and reports whether that worked. It prefers sync_file_range, which waits for
-// no journal. On overlayfs that call succeeds without reaching the pages, so fdatasync is used there.
-func flushDirtyPages(fd int) bool {
-	var vol unix.Statfs_t
-	if unix.Fstatfs(fd, &vol) != nil || vol.Type == unix.OVERLAYFS_SUPER_MAGIC {
-		return unix.Fdatasync(fd) == nil
-	}
-	return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
-}
-
 // claimForInPlaceWrite reports whether the mirror's entry e is a file that may be updated in place. If several paths are
 // hard links to one inode in the mirror, only the first call for that inode returns true.
 func (s *scanPass) claimForInPlaceWrite(e mirrorFileRecord) bool {
