@@ -179,10 +179,12 @@ type locatedApp struct {
 	places []logPlace // have past output
 }
 
-// getLogs checks the apps that ?also= adds to a request for logs, and serves the request.
+// getLogs serves the logs of an app, and of those that ?also= adds.
 func (s *Server) getLogs(w http.ResponseWriter, r *http.Request) {
-	named := map[string]bool{"": true, r.PathValue("app"): true}
-	for _, app := range r.URL.Query()["also"] {
+	q := r.URL.Query()
+	first, badCopy := appCopies(inputOf(r, nil))
+	apps, named := []*locatedApp{{AppCopies: first}}, map[string]bool{"": true, r.PathValue("app"): true}
+	for _, app := range q["also"] {
 		err := s.guard.Check(callerOf(r), rights.ReadApp, app, "GET /v1/logs/"+clip.Text(url.PathEscape(app)))
 		if err == nil && named[app] {
 			err = api.Errorf(api.CodeInvalid, "also %q: want the name of another app", clip.Text(app))
@@ -191,27 +193,20 @@ func (s *Server) getLogs(w http.ResponseWriter, r *http.Request) {
 			wire.WriteError(w, err)
 			return
 		}
-		named[app] = true
+		named[app], apps = true, append(apps, &locatedApp{AppCopies: control.AppCopies{App: app, N: first.N}})
 	}
-	s.output.streamLogs(w, r)
+	q.Del("also")
+
+	if _, badOption := logOptions(q); badOption != nil || badCopy != nil {
+		wire.WriteError(w, cmp.Or(badOption, badCopy))
+		return
+	}
+	s.output.streamLogs(r.Context(), w, q, apps)
 }
 
 // streamLogs streams the output of the copies of apps, or with ?copy=N of one. Past output comes first, from
 // all hosts that have some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
-func (a *outputAPI) streamLogs(w http.ResponseWriter, r *http.Request) {
-	ctx, q := r.Context(), r.URL.Query()
-	_, badOption := logOptions(q)
-	first, badCopy := appCopies(inputOf(r, nil))
-	if err := cmp.Or(badOption, badCopy); err != nil {
-		wire.WriteError(w, err)
-		return
-	}
-	apps := []*locatedApp{{AppCopies: first}}
-	for _, app := range q["also"] {
-		apps = append(apps, &locatedApp{AppCopies: control.AppCopies{App: app, N: first.N}})
-	}
-	q.Del("also")
-
+func (a *outputAPI) streamLogs(ctx context.Context, w http.ResponseWriter, q url.Values, apps []*locatedApp) {
 	var locating errgroup.Group
 	locating.SetLimit(maxLocating)
 	for _, app := range apps {
