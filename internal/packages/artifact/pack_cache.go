@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -79,6 +80,15 @@ func userPackCache() packCache {
 // distinguishes the ways in which one source can be packed.
 func (c packCache) pack(ctx context.Context, l *LocalPackage, path, layout string, write TarWriter) error {
 	lim := Limits{}.withDefaults()
+	// Other sources may have filled the cache, and their packages must not become part of this one.
+	if c.liesIn(path) {
+		if err := os.RemoveAll(c.dir); err != nil {
+			return fmt.Errorf("remove the cache of packages from %s: %w; move XDG_CACHE_HOME out of that directory", path, err)
+		}
+		_ = syscall.Rmdir(filepath.Dir(c.dir)) // only if it is empty
+		c = packCache{}
+	}
+
 	var settled time.Time
 	if c.dir != "" {
 		settled = c.now().Add(-settleTime)
@@ -87,7 +97,7 @@ func (c packCache) pack(ctx context.Context, l *LocalPackage, path, layout strin
 	if err != nil {
 		return err
 	}
-	if before.fingerprint == "" || !before.lastChange.Before(settled) || c.liesIn(path) || !c.makePrivateDir() {
+	if before.fingerprint == "" || !before.lastChange.Before(settled) || !c.makePrivateDir() {
 		return l.pack(ctx, write, lim)
 	}
 
@@ -110,11 +120,13 @@ func (c packCache) pack(ctx context.Context, l *LocalPackage, path, layout strin
 	return nil
 }
 
-// liesIn reports whether the cache is inside a source, as in a pipeline that keeps its caches in its checkout. A write to the
-// cache would then change the source.
+// liesIn reports whether the cache is inside a source, as in a pipeline that keeps its caches in its checkout.
 func (c packCache) liesIn(path string) bool {
 	source, _ := os.Stat(path) // SameFile is false for nil
-	for dir := c.dir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := c.dir; c.dir != "" && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+			dir = resolved
+		}
 		if info, err := os.Stat(dir); err == nil && os.SameFile(info, source) {
 			return true
 		}

@@ -261,3 +261,17 @@ func TestPackingStopsAtTheLimitOfAPackage(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCacheNeverBecomesPartOfAPackage(t *testing.T) {
+	r, other := newCacheRig(t), newCacheRig(t)
+	link := filepath.Join(t.TempDir(), "link")
+	r.must(os.Symlink(r.path("etc"), link))
+	want, _ := r.packWith(packCache{})
+	for _, home := range []string{r.path("etc"), link} {
+		r.dir = filepath.Join(home, "ganglion", "packages")
+		other.packWith(r.packCache)
+		if got, _ := r.packWith(r.packCache); got.Digest != want.Digest {
+			t.Errorf("with a cache in %s, the package has %v", home, got.tree.names)
+		}
+	}
+}
