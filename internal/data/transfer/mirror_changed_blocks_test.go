@@ -272,6 +272,13 @@ func TestPauseReadsWholeFilesAtAnyDoubt(t *testing.T) {
 	}))
 	p.checkFallback(t, errEventsLost.Error())
 
+	switchStatistics := func(value string) { must(t, os.WriteFile(watch.disk.sysfs+"/queue/iostats", []byte(value), 0)) }
+	switchStatistics("0")
+	err := p.roundWith(t, leaveWatchAlone, doNothing, write)
+	switchStatistics("1")
+	must(t, err)
+	p.checkFallback(t, "keeps no statistics")
+
 	p = mirroredBlockPair(t, 4<<20, "data=journal")
 	must(t, p.roundWith(t, leaveWatchAlone, doNothing, write))
 	p.checkFallback(t, "data=journal")

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -51,6 +52,9 @@ const (
 // openDiskWatch starts to watch the file system of the directory work, in which it makes test writes. Each write that reaches
 // the disk after the call has an event.
 func openDiskWatch(ctx context.Context, work string) (_ *diskWatch, err error) {
+	if !durable.IsLinuxAtLeast(5, 8) {
+		return nil, errors.New("the kernel is older than Linux 5.8, and hides DAX")
+	}
 	w := &diskWatch{stopDraining: func() {}}
 	if w.testFile, err = createUnlinkedTempFile(work); err != nil {
 		return nil, err
@@ -63,7 +67,7 @@ func openDiskWatch(ctx context.Context, work string) (_ *diskWatch, err error) {
 	if w.disk, err = findExt4Disk(w.testFile); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkKernelRelease(), w.writeTestBlock()); err != nil { // the block needs a place on the disk
+	if err := w.writeTestBlock(); err != nil { // the block needs a place on the disk
 		return nil, err
 	}
 	if err := w.openRings(); err != nil {
@@ -85,19 +89,6 @@ func openDiskWatch(ctx context.Context, work string) (_ *diskWatch, err error) {
 		return nil, err
 	}
 	return w, nil
-}
-
-// checkKernelRelease refuses kernels in which statx hides DAX.
-func checkKernelRelease() error {
-	var name unix.Utsname
-	var major, minor int
-	if err := unix.Uname(&name); err != nil {
-		return err
-	}
-	if _, err := fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor); err != nil || major<<16|minor < 5<<16|8 {
-		return errors.New("the kernel is older than Linux 5.8")
-	}
-	return nil
 }
 
 func (w *diskWatch) openRings() error {
@@ -232,6 +223,18 @@ func (w *diskWatch) writeTestBlock() error {
 	return err
 }
 
+// writeCountedTestBlock also requires that the disk counts the write. Without statistics, a disk seems idle, and lost events
+// do not show.
+func (w *diskWatch) writeCountedTestBlock() error {
+	before, errBefore := w.disk.sectorsWritten()
+	errWrite := w.writeTestBlock()
+	after, errAfter := w.disk.sectorsWritten()
+	if err := cmp.Or(errBefore, errWrite, errAfter); err != nil || after > before {
+		return err
+	}
+	return errors.New("the disk keeps no statistics")
+}
+
 // proveByTestWrite writes to a file, and requires an event for the sector that the file's extent map names. It returns the
 // first doubt.
 func (w *diskWatch) proveByTestWrite() error {
@@ -246,7 +249,7 @@ func (w *diskWatch) proveByTestWrite() error {
 	w.mu.Lock()
 	w.testSpan = span{m.written[0].shift, m.written[0].shift + sectorSize}
 	w.mu.Unlock()
-	err = cmp.Or(w.writeTestBlock(), w.drain())
+	err = cmp.Or(w.writeCountedTestBlock(), w.drain())
 	w.mu.Lock()
 	if err == nil && w.testSpan != (span{}) {
 		err = errors.New("the test write had no event")

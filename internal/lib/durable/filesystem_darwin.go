@@ -13,5 +13,8 @@ func OnNativeFileSystem(f *os.File) bool {
 	return unix.Fstatfs(int(f.Fd()), &st) == nil && unix.ByteSliceToString(st.Fstypename[:]) == "apfs"
 }
 
+// CanSyncFileSystem reports false; see SyncFileSystem.
+func CanSyncFileSystem(*os.File) bool { return false }
+
 // SyncFileSystem fails: only Linux can flush a file system as a whole.
 func SyncFileSystem(*os.File) error { return errors.ErrUnsupported }

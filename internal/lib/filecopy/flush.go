@@ -3,7 +3,6 @@ package filecopy
 import (
 	"cmp"
 	"os"
-	"runtime"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
@@ -32,7 +31,7 @@ func (fl *flusher) openDestination(dir *directory) error {
 	if err != nil {
 		return err
 	}
-	if runtime.GOOS != "linux" || !durable.OnNativeFileSystem(f) {
+	if !durable.CanSyncFileSystem(f) {
 		return f.Close()
 	}
 	fl.fileSystem, fl.device = f, dir.device
