@@ -92,7 +92,7 @@ var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list"
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
 	"volume": {"list", "restore", "clear"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},
 	"backup": {"mesh", "now", "restore", "list", "check", "init", "verify", "files", "cp"},
-	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
+	"reflex": {"list", "show", "vars", "history", "test", "try", "mute", "unmute", "reset"}}
 
 // commands are those that the help lists, and the sub-commands of groups.
 func (p program) commands(t *testing.T) (out []string) {
