@@ -47,23 +47,31 @@ func (a *appPlan) needsFullProofOfEachCopy() bool {
 	return hasRoles || a.hasPeers || a.KeepsData() || a.writesData()
 }
 
-// hasFullProofs reports whether enough changed copies are healthy, and none has faltered. The first copy in update order must
-// be among them: a surge copy or an added copy does not show that the change works in place.
+// hasFullProofs reports whether enough changed copies are healthy, and none has faltered. One of them must have been changed in
+// place. The state does not record that. But the first copy in update order is changed in place unless it was added, and added
+// copies and surge copies start before that change.
 func (a *appPlan) hasFullProofs() bool {
-	proved := 0
+	var proved []uint64 // generations
+	var lastSurge uint64
 	for _, c := range a.allCopies() {
 		switch {
 		case !c.wasChangedByRollout():
 		case c.hasFaltered():
 			return false
 		case c.healthy:
-			proved++
+			proved = append(proved, c.Generation)
 		}
+		if c.Surge {
+			lastSurge = max(lastSurge, c.Generation)
+		}
+	}
+	if len(proved) < fullProofs || slices.Max(proved) <= max(slices.Min(proved), lastSurge) {
+		return false
 	}
 
 	order := a.copiesInUpdateOrder()
 	first := slices.IndexFunc(order, func(c *copyPlan) bool { return !c.isIgnoredByBudget() && (c.isOutdated() || c.wasChangedByRollout()) })
-	return proved >= fullProofs && first >= 0 && order[first].wasChangedByRollout() && order[first].healthy
+	return first >= 0 && order[first].wasChangedByRollout() && order[first].healthy
 }
 
 // wasChangedByRollout reports whether the copy is up to date, and was started after the present rollout or restart began.

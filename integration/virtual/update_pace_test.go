@@ -308,3 +308,38 @@ func TestShortProofsDoNotEscapeTheComparisonOfRequests(t *testing.T) {
 		}
 	})
 }
+
+// A drain leaves the number 0 free, so the copy that a higher count adds comes first in the order of the update.
+func TestAddedCopyIsNoProofOfAChangeInPlace(t *testing.T) {
+	Run(t, Config{Hosts: 6, Surge: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		good, bad := served("web", 6), served("web", 7)
+		m.Apply(good)
+		awaitOutcomes(m, func() {}, good)
+		spans := m.History().Spans
+		m.Post("/v1/hosts/"+spans[slices.IndexFunc(spans, func(s Span) bool { return s.Copy.N == 0 })].Host+"/drain", api.DrainRequest{}, nil)
+		Sleep(time.Minute)
+		old := map[int]bool{}
+		for _, s := range m.History().Spans {
+			old[s.Copy.N] = !s.Ended()
+		}
+
+		bad.Run.Env = map[string]string{"RELEASE": "2"}
+		version, reached := bad.Version(), map[int]bool{}
+		m.Apply(bad)
+		awaitOutcomes(m, func() {
+			h := m.History()
+			for _, s := range h.Spans {
+				if s.Version != version || !old[s.Copy.N] {
+					continue
+				}
+				if reached[s.Copy.N] = true; !s.Ended() && h.Now-s.From >= 3*time.Second {
+					m.Host(s.Host).Kernel().Exit(s.Copy, 1)
+				}
+			}
+		}, bad)
+		if old[0] || len(reached) != 1 {
+			t.Errorf("of the copies %v, the bad version has reached %v", old, reached)
+		}
+	})
+}
