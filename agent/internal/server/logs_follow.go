@@ -165,15 +165,15 @@ func (f *logFollower) forwardPage(ctx context.Context, q url.Values, behind bool
 	full, err := read.readPage(ctx, queryAt(q, f.past.asked), logPageLimit(max(int(f.copies.Load()), maxWaitingStreams+maxCatchingUp)), func(c api.LogChunk) bool {
 		if holdTurn() {
 			defer idle.Reset(turnIdleTimeout)
+		} else if q.Has("tail") && !q.Has("after") { // without a cursor, a later request would select other lines
+			f.waiting <- struct{}{}
+			defer func() { <-f.waiting }()
 		} else {
 			select {
 			case f.waiting <- struct{}{}:
 				defer func() { <-f.waiting }()
 			default:
 				stillBehind = true
-				if c.Error == "" {
-					q.Del("tail") // the last lines would be others by the time of the turn
-				}
 				return false
 			}
 		}

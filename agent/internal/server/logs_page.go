@@ -80,6 +80,8 @@ func queryAt(q url.Values, asked time.Time) url.Values {
 	return queryWith(q, "since", (age + time.Since(asked)).Round(time.Millisecond).String())
 }
 
+var errNoAnswer = errors.New("gives no answer")
+
 // streamOutput streams a copy's log from its host. It calls onStart when the response begins, and yield for each chunk.
 // A timeout or cancellation is turned into a readable "host gives no answer" error.
 func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus, q url.Values, onStart func(), yield func(api.LogChunk) bool) error {
@@ -96,7 +98,7 @@ func streamOutput(ctx context.Context, host *wire.Client, c topology.CopyStatus,
 		return fmt.Errorf("host %s runs a release that cannot search output; upgrade it (ganglion upgrade)", c.Host)
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("read output: host %s gives no answer (ganglion hosts)", c.Host)
+		return fmt.Errorf("read output: host %s %w (ganglion hosts)", c.Host, errNoAnswer)
 	}
 	return err
 }

@@ -110,7 +110,7 @@ func TestHostWithoutAnAnswerIsAskedOnceForAllItsCopies(t *testing.T) {
 	for n := range 50 {
 		p.add(placeOf("web", n, "h1"), func(context.Context, url.Values, func(api.LogChunk) bool) error {
 			asked.Add(1)
-			return errors.New("no answer")
+			return errNoAnswer
 		})
 	}
 	p.write(t.Context(), newLineWriter(logClient{t, func(c api.LogChunk) { named.Add(int64(strings.Count(c.Error, "no answer"))) }}))
@@ -218,4 +218,64 @@ func TestStalledFollowerKeepsFewStreamsOpenAndLosesNothing(t *testing.T) {
 	if len(next) != copies || opened.Load() > 10*copies {
 		t.Errorf("output of %d copies, in %d requests", len(next), opened.Load())
 	}
+}
+
+func countLines(t *testing.T, p *pastLogs) (lines, errs int) {
+	p.write(t.Context(), newLineWriter(logClient{t, func(c api.LogChunk) {
+		lines, errs = lines+strings.Count(c.Data, "\n"), errs+min(len(c.Error), 1)
+	}}))
+	return lines, errs
+}
+
+func linesFrom(second int64, count, size int) storedChunks {
+	return storedChunks{count: count, chunk: func(i int) (time.Time, string) { return time.Unix(second+int64(i), 0), lineOf(size) }}
+}
+
+func TestUnreadableCopyHidesNoOtherCopyOfItsHost(t *testing.T) {
+	p := newPastLogs(nil)
+	p.add(placeOf("web", 0, "h1"), func(context.Context, url.Values, func(api.LogChunk) bool) error {
+		return errors.New("input/output error")
+	})
+	for n := 1; n <= 3; n++ {
+		p.add(placeOf("web", n, "h1"), linesFrom(0, 20, 60<<10).reader(placeOf("web", n, "h1")))
+	}
+	if lines, errs := countLines(t, p); lines != 60 || errs != 1 {
+		t.Errorf("%d lines and %d errors", lines, errs)
+	}
+}
+
+func TestHostThatFailsAfterTheCountOfATailTakesNoLinesOfOthers(t *testing.T) {
+	p := newPastLogs(url.Values{"tail": {"100"}})
+	older, newer, beginnings := placeOf("web", 0, "h1"), placeOf("web", 1, "h2"), 0
+	p.add(older, func(ctx context.Context, q url.Values, yield func(api.LogChunk) bool) error {
+		if !q.Has("after") {
+			if beginnings++; beginnings > 1 {
+				return errNoAnswer
+			}
+		}
+		return linesFrom(0, 100, 8<<10).reader(older)(ctx, q, yield)
+	})
+	p.add(newer, linesFrom(1000, 100, 4).reader(newer))
+	if lines, errs := countLines(t, p); lines != 100 || errs != 1 {
+		t.Errorf("%d lines and %d errors", lines, errs)
+	}
+}
+
+func TestFollowerWithASlowClientKeepsItsTail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		place := placeOf("web", 0, "h1")
+		f := newLogFollower(newPastLogs(url.Values{"tail": {"10"}}), newLineWriter(logClient{t, func(api.LogChunk) {}}))
+		for range maxWaitingStreams {
+			f.waiting <- struct{}{}
+		}
+		time.AfterFunc(time.Second, func() { <-f.waiting })
+
+		q, behind := f.startOf(place.CopyStatus)
+		_, err := f.forwardPage(t.Context(), q, behind, func(ctx context.Context, q url.Values, _ func(), yield func(api.LogChunk) bool) error {
+			return linesFrom(0, 10, 4).reader(place)(ctx, q, yield)
+		})
+		if err != nil || !q.Has("tail") && !q.Has("after") {
+			t.Errorf("the next request has %s: %v", q.Encode(), err)
+		}
+	})
 }

@@ -105,15 +105,15 @@ func (p *pastLogs) write(ctx context.Context, out *lineWriter) (connected bool) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var excess map[string]int
+	var excess map[*logSource]int
 	if p.tail > 0 && len(p.sources) > 1 {
 		excess = p.countExcessLines(ctx)
 	}
-	return p.merge(ctx, func(app string, c api.LogChunk) bool {
-		for excess[app] > 0 && c.Error == "" {
+	return p.merge(ctx, func(src *logSource, c api.LogChunk) bool {
+		for excess[src] > 0 && c.Error == "" {
 			var ended bool
 			if _, c.Data, ended = strings.Cut(c.Data, "\n"); ended {
-				excess[app]--
+				excess[src]--
 			}
 			if c.Data == "" {
 				return true
@@ -123,30 +123,66 @@ func (p *pastLogs) write(ctx context.Context, out *lineWriter) (connected bool) 
 	})
 }
 
-// countExcessLines returns for each app how many lines come before its last p.tail lines. Each source sends up to p.tail lines,
-// which need not fit into memory together.
-func (p *pastLogs) countExcessLines(ctx context.Context) map[string]int {
+// countExcessLines returns for each source how many of its lines come before the last p.tail lines of its app. Each source
+// sends up to p.tail lines, which need not fit into memory together.
+func (p *pastLogs) countExcessLines(ctx context.Context) map[*logSource]int {
 	p.pager.willRewind = true
 	defer func() { p.pager.willRewind = false }()
-	excess, unfinished := map[string]int{}, map[string]bool{}
-	p.merge(ctx, func(app string, c api.LogChunk) bool {
-		if c.Data != "" {
-			excess[app] += strings.Count(c.Data, "\n")
-			unfinished[app] = !strings.HasSuffix(c.Data, "\n")
+	excess, tails := map[*logSource]int{}, map[string]*lineTail{}
+	p.merge(ctx, func(src *logSource, c api.LogChunk) bool {
+		if tails[src.app] == nil {
+			tails[src.app] = &lineTail{}
+		}
+		if tail := tails[src.app]; c.Data != "" {
+			tail.addLines(src, c.Data)
+			tail.moveExcessTo(excess, p.tail)
 		}
 		return true
 	})
-	for app := range excess {
-		if excess[app] -= p.tail; unfinished[app] {
-			excess[app]++
+	for _, tail := range tails {
+		if tail.unfinished {
+			tail.moveExcessTo(excess, p.tail-1)
 		}
 	}
 	return excess
 }
 
+// lineTail records which sources have written the last lines of an app.
+type lineTail struct {
+	runs       []lineRun // the oldest is first
+	lines      int
+	unfinished bool // a line without its end follows
+}
+
+type lineRun struct {
+	source *logSource
+	lines  int
+}
+
+func (t *lineTail) addLines(src *logSource, text string) {
+	n := strings.Count(text, "\n")
+	if len(t.runs) == 0 || t.runs[len(t.runs)-1].source != src {
+		t.runs = append(t.runs, lineRun{source: src})
+	}
+	t.runs[len(t.runs)-1].lines += n
+	t.lines, t.unfinished = t.lines+n, !strings.HasSuffix(text, "\n")
+}
+
+// moveExcessTo removes the oldest lines until keep are left, and counts them for their sources.
+func (t *lineTail) moveExcessTo(excess map[*logSource]int, keep int) {
+	for t.lines > keep {
+		oldest := &t.runs[0]
+		n := min(oldest.lines, t.lines-keep)
+		excess[oldest.source] += n
+		if t.lines, oldest.lines = t.lines-n, oldest.lines-n; oldest.lines == 0 {
+			t.runs = t.runs[1:]
+		}
+	}
+}
+
 // merge passes the chunks of all sources to yield, from their beginning and by time, until all have ended or yield returns false.
 // The error of a source follows its chunks at once.
-func (p *pastLogs) merge(ctx context.Context, yield func(app string, c api.LogChunk) bool) bool {
+func (p *pastLogs) merge(ctx context.Context, yield func(*logSource, api.LogChunk) bool) bool {
 	for _, src := range p.sources {
 		p.pager.rewind(ctx, src)
 	}
@@ -162,7 +198,7 @@ func (p *pastLogs) merge(ctx context.Context, yield func(app string, c api.LogCh
 			n, _ := slices.BinarySearchFunc(heads, head{at, i}, func(a, b head) int { return cmp.Or(b.time.Compare(a.time), b.source-a.source) })
 			heads = slices.Insert(heads, n, head{at, i})
 		} else if src.page.err != nil && ctx.Err() == nil && !p.follow { // a follower retries this host and reports the error
-			return yield(src.app, api.LogChunk{Copy: src.ID, Host: src.Host, Error: src.page.err.Error()})
+			return yield(src, api.LogChunk{Copy: src.ID, Host: src.Host, Error: src.page.err.Error()})
 		}
 		return true
 	}
@@ -175,7 +211,7 @@ func (p *pastLogs) merge(ctx context.Context, yield func(app string, c api.LogCh
 	for len(heads) > 0 && ctx.Err() == nil {
 		i := heads[len(heads)-1].source
 		heads = heads[:len(heads)-1]
-		if c, ok := p.pager.takeChunk(ctx, p.sources[i]); ok && !yield(p.sources[i].app, c) || !enqueue(i) {
+		if c, ok := p.pager.takeChunk(ctx, p.sources[i]); ok && !yield(p.sources[i], c) || !enqueue(i) {
 			return false
 		}
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"sync"
@@ -171,7 +172,7 @@ func (p *logPager) readPage(ctx context.Context, src *logSource, after string, l
 		page.chunks, page.size = append(page.chunks, c), page.size+logChunkSize(c)
 		return true
 	})
-	if err := page.err; err != nil && api.CodeOf(err) != api.CodeInvalid {
+	if err := page.err; errors.Is(err, errNoAnswer) {
 		host.failed.Store(&err)
 	}
 	if page.more { // an error has no cursor, and ends the output
