@@ -125,6 +125,7 @@ func New(cfg Config) *Leader {
 	l.voters = &voterManager{
 		ports: l.ports, pool: m.Pool, tags: cfg.Tags, schedule: voterCheckSchedule{pace: m.Pace}, reports: l.reports, connections: m.Links, log: log,
 		backoff: voterRequestBackoff{hosts: map[string]raftStartStopAttempts{}}, retiring: map[string]time.Time{},
+		hostRetires: make(chan struct{}, 1),
 	}
 	return l
 }
@@ -288,6 +289,9 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 				doneWorking = node.TrackDiskOperation()
 				l.voters.reconcile(ctx, node, term)
 				doneWorking()
+				continue
+			case <-l.voters.hostRetires:
+				l.voters.schedule.expectNextStep(time.Now())
 				continue
 			case <-ctx.Done():
 			case <-node.Changed(index):

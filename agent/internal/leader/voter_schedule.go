@@ -39,7 +39,7 @@ func (s *voterCheckSchedule) beginCheck(now time.Time, membersChanged <-chan str
 	return true
 }
 
-// expectNextStep records that the leader has changed the voters, or has ordered a host to start its server.
+// expectNextStep records that the leader has changed the voters or ordered a server to start, or that a host begins to leave.
 func (s *voterCheckSchedule) expectNextStep(now time.Time) {
 	s.earlyUntil = now.Add(earlyVoterChecksFor)
 }

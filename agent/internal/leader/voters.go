@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/internal/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/wire/peerapi"
 )
@@ -34,6 +35,8 @@ type voterManager struct {
 	cordoned         []string             // cordoned hosts, which do not lead if another host can
 	portBlockedSince map[string]time.Time // since when the mesh port is blocked to or from a host
 
+	hostRetires chan struct{} // capacity 1; signalled when a host begins to leave
+
 	mu       sync.Mutex
 	retiring map[string]time.Time // when each host last asked to leave; by ID, because a new host may take the name
 }
@@ -41,9 +44,13 @@ type voterManager struct {
 // retire marks a host as leaving, so that it is removed from the voters at once. The mark is kept only in memory and expires
 // after retireRequestTTL. The host must therefore repeat its request until it has been removed.
 func (v *voterManager) retire(hostID string, now time.Time) {
+	isNew := !v.isRetiring(hostID, now)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.retiring[hostID] = now
+	if isNew {
+		wakeup.Send(v.hostRetires)
+	}
 }
 
 func (v *voterManager) isRetiring(hostID string, now time.Time) bool {
