@@ -251,7 +251,8 @@ func TestAPipeLearnsThatAllCopiesAreReadyAndWatched(t *testing.T) {
 			app.Update.HealthyFor = healthyFor
 
 			var out, log bytes.Buffer
-			c := &cli{in: strings.NewReader(declared(t, app, "1")), out: &out, errs: &log, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+			c := &cli{out: &out, errs: &log, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+			c.in = strings.NewReader(declared(t, app, "1"))
 			c.progressLog = &progressLog{mu: &c.stderrMu, out: &log, begun: time.Now()}
 			code := c.run(t.Context(), []string{"apply", "-"})
 			if _, got, _ := strings.Cut(log.String(), "] "); code != 0 || got != want {
