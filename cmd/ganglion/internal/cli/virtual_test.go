@@ -25,6 +25,8 @@ func onMesh(t *testing.T, m *virtual.Mesh, stdin string, args ...string) (result
 		in: strings.NewReader(stdin), out: &out, errs: &errs, env: func(string) (string, bool) { return "", false },
 		agent: m.Up()[0].Client,
 	}
+	// A command takes almost no virtual time, so it could overtake the leader's decision about the command before it.
+	virtual.Sleep(5 * time.Millisecond)
 	begun := time.Now()
 	code := c.run(t.Context(), args)
 	return result{code, out.String(), errs.String()}, time.Since(begun)
