@@ -185,6 +185,7 @@ func (c *Client) awaitCondition(ctx context.Context, g waitCondition, bound wait
 		}
 
 		c.cfg.Notify(Notice{Kind: NoticeProgress, Text: last.waitReason + last.details, Watching: last.watching})
+		w.pollsOften = last.watching && g.app != "" // the status of all apps would cost too much
 		// A fast stream of changes must not become a fast stream of reads.
 		if w.cursor == "" || isCode(err, api.CodeNotFound) {
 			sleep.For(waiting, retryPause)

@@ -18,6 +18,8 @@ const (
 	// longPollTimeout is how long one blocking read is waited for. The server's own wait is longer; a
 	// short one here bounds the delay after a missed change.
 	longPollTimeout = 5 * time.Second
+	// shortPollTimeout replaces it while a wait depends on time alone, which wakes no blocking read.
+	shortPollTimeout = 250 * time.Millisecond
 	// retryPause is the delay between two attempts of a read.
 	retryPause = 200 * time.Millisecond
 )
@@ -47,6 +49,8 @@ type statusWatch struct {
 	app    string // the app to watch; empty: all apps
 	source statusSource
 	cursor string
+
+	pollsOften bool // a blocking read ends after shortPollTimeout
 }
 
 // statusSource selects the status that a statusWatch reads.
@@ -84,7 +88,11 @@ func (w *statusWatch) poll(ctx context.Context) ([]AppStatus, error) {
 	if w.cursor == "" {
 		return w.fetchAfter(ctx, "")
 	}
-	short, cancel := context.WithTimeout(ctx, longPollTimeout)
+	timeout := longPollTimeout
+	if w.pollsOften {
+		timeout = shortPollTimeout
+	}
+	short, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	list, err := w.fetchAfter(short, w.cursor)
 	if err != nil && short.Err() != nil && ctx.Err() == nil {

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
 	"github.com/ganglion-mesh/ganglion/internal/testkit/tiertest"
 )
 
@@ -340,6 +342,33 @@ func TestAddedCopyIsNoProofOfAChangeInPlace(t *testing.T) {
 		}, bad)
 		if old[0] || len(reached) != 1 {
 			t.Errorf("of the copies %v, the bad version has reached %v", old, reached)
+		}
+	})
+}
+
+// The end of healthy_for changes nothing in the state, so it wakes no blocking read.
+func TestStartReturnsSoonAfterHealthyFor(t *testing.T) {
+	Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		web := served("web", 1)
+		web.Update.HealthyFor = intent.Second
+		m.Apply(web)
+		awaitOutcomes(m, func() {}, web)
+		mesh := client.New(hidden.With(client.Config{}, m.Hosts[0].Client))
+
+		var begun time.Time
+		for _, verb := range []client.Verb{client.Stop, client.Start} {
+			begun = time.Now()
+			change, err := mesh.Control(t.Context(), verb, "web")
+			if err == nil {
+				_, err = change.Wait(t.Context(), 0)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(begun); took < 1500*time.Millisecond || took > 2500*time.Millisecond {
+			t.Errorf("the start took %s", took)
 		}
 	})
 }
