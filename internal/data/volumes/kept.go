@@ -60,7 +60,9 @@ func (mgr *Manager) updateDataInventory() {
 		if m.Lineage != "" {
 			inv.Lineages = append(inv.Lineages, state.CopyLineage{Copy: key, Data: m.ID, Lineage: m.Lineage.AtStartOfBranch()})
 		}
-		if m.ID != 0 && !isAssignedHere(s, id) {
+		// The data of a deleted app stays in place until the copy of its successor starts.
+		ownsData := func(a state.Assignment) bool { return assignedCopyID(a) == id && !m.isOfDeletedApp(a.Created) }
+		if m.ID != 0 && !slices.ContainsFunc(s.Assignments, ownsData) {
 			left = append(left, unusedDataDir{
 				mgr.cfg.Dirs.CopyDir(id),
 				topology.KeptData{ID: mgr.keptDataIDOfCopy(id, m), Copy: key, Number: m.ID, Lineage: m.Lineage.Next()},

@@ -213,16 +213,18 @@ func (mgr *Manager) clearFilesOfDeletedAppLocked(ctx context.Context, id workloa
 		return nil
 	}
 
-	// Data that is older than the app belongs to a deleted app of the same name, so purge it. The exception is a disaster
-	// recovery in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its
-	// data back.
-	if m := mgr.metadata.readFromDisk(id); m.ID != 0 && m.ID < appCreationIndex &&
-		state.RecoveryCountInLogIndex(m.ID) == state.RecoveryCountInLogIndex(appCreationIndex) {
+	if mgr.metadata.readFromDisk(id).isOfDeletedApp(appCreationIndex) {
 		if err := purge(); err != nil {
 			return err
 		}
 	}
 	return mgr.cfg.Earlier(id, appCreationIndex, purge)
+}
+
+// isOfDeletedApp reports whether the data is older than the app that has its name now. The exception is a disaster recovery
+// in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its data back.
+func (m copyDirMetadata) isOfDeletedApp(appCreationIndex uint64) bool {
+	return m.ID != 0 && m.ID < appCreationIndex && state.RecoveryCountInLogIndex(m.ID) == state.RecoveryCountInLogIndex(appCreationIndex)
 }
 
 // Purge removes a copy's files by means of the given function, but only if the data is older than the given Raft index.

@@ -204,3 +204,22 @@ func TestOnlyAvailableDataWithAllItsWritesSupersedesKeptData(t *testing.T) {
 		}
 	}
 }
+
+// apply --kept-data declares the successor of a deleted app stopped, and then restores the data that the host reports.
+func TestDataOfADeletedAppIsReportedWhileItsSuccessorIsStopped(t *testing.T) {
+	a := begun(t, newNet(t, "a"), "a")
+	a.SetAssignments(slice(state.Data{}))
+	waittest.Until(t, "the data is kept", func() bool { return len(a.Inventory().Kept) == 1 })
+	id := a.Inventory().Kept[0].ID
+
+	a.SetAssignments(slice(state.Data{ID: 5}))
+	waittest.Until(t, "the data is in use", func() bool { return len(a.Inventory().Kept) == 0 })
+
+	successor := slice(state.Data{ID: 9})
+	successor.Assignments[0].Created = 8
+	a.SetAssignments(successor)
+	waittest.Until(t, "the data is kept again", func() bool { return len(a.Inventory().Kept) == 1 && a.Inventory().Kept[0].ID == id })
+	_, err := a.ensureDataInTrash(t.Context(), id)
+	must(t, err)
+	a.keeps(t, "first")
+}
