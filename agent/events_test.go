@@ -147,6 +147,9 @@ func TestJustRestartedAgentServesEventsAndReplaysNoneToFollowers(t *testing.T) {
 			t.Errorf("%d of 2 marks, missing %q, %v", n, missing, err)
 		}
 	}
+	drained := eventlog.New(eventlog.HostSubject("h2"), events.HostDrained{})
+	drained.Revision = 1000 // so that it comes after the leader's event of the join
+	memberOf(hosts[1].agent).events.emit(drained)
 	hosts[0].stop(t)
 	hosts[0].run(t)
 	var why api.Why
