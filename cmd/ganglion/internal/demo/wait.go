@@ -68,8 +68,27 @@ func (m *Mesh) Start(ctx context.Context) error {
 	case n >= 3:
 		voters = 3
 	}
-	_, err := awaitMesh(ctx, m.hosts[0], func(x api.Mesh) bool { return x.Leader != "" && len(x.Voters) >= voters })
-	return err
+	if _, err := awaitMesh(ctx, m.hosts[0], func(x api.Mesh) bool { return x.Leader != "" && len(x.Voters) >= voters }); err != nil {
+		return err
+	}
+	for _, h := range m.hosts {
+		if err := h.awaitNATSServers(ctx, voters); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitNATSServers waits until this host knows n servers. A new voter starts its server up to a second late, and then closes
+// the connections that it has relayed.
+func (h *localHost) awaitNATSServers(ctx context.Context, n int) error {
+	return h.await(ctx, "see the NATS servers", func() error {
+		info, err := h.client.NATS(ctx)
+		if err == nil && len(info.URLs) < n {
+			err = fmt.Errorf("%d of %d run", len(info.URLs), n)
+		}
+		return err
+	})
 }
 
 // awaitHosts waits until both this host and the leader see n hosts alive.
