@@ -113,10 +113,14 @@ func (mgr *Manager) Run(ctx context.Context) error {
 	defer port.setOpen(ctx, false)
 	for ctx.Err() == nil {
 		moved := mgr.raft.Changed()
+		var elected <-chan struct{}
+		if node := mgr.raft.Node(); node != nil {
+			elected = node.Leadership()
+		}
 		votes := mgr.hostIsVoter()
 		port.setOpen(ctx, !votes || !mgr.servesLoopback())
 		if !votes {
-			mgr.awaitRoleChange(ctx, moved)
+			mgr.awaitRoleChange(ctx, moved, elected)
 			continue
 		}
 
@@ -136,7 +140,7 @@ func (mgr *Manager) Run(ctx context.Context) error {
 }
 
 // awaitRoleChange waits until this host may have become a voter, or the loopback port may be free.
-func (mgr *Manager) awaitRoleChange(ctx context.Context, raftChanged <-chan struct{}) {
+func (mgr *Manager) awaitRoleChange(ctx context.Context, raftChanged, elected <-chan struct{}) {
 	var poll <-chan time.Time
 	switch {
 	case mgr.raft.Node() != nil:
@@ -147,6 +151,7 @@ func (mgr *Manager) awaitRoleChange(ctx context.Context, raftChanged <-chan stru
 	select {
 	case <-ctx.Done():
 	case <-raftChanged:
+	case <-elected: // the founder of a mesh leads as soon as it votes
 	case <-poll:
 	}
 }
