@@ -23,8 +23,8 @@ func (v *meshView) comparisonFailureReason(a *appPlan) string {
 		failed, sum.Requests, a.Version, sum.OldRequests-sum.OldFailed, sum.OldRequests)
 }
 
-// requestsAllowShortProofs reports whether a rollout can speed up without escaping the comparison, which needs old copies and
-// enough requests. That is so if the new version serves its requests well, or if the app gets none.
+// requestsAllowShortProofs reports whether the app gets no requests, or its new version serves them well. In other cases the
+// rollout keeps its pace, because the comparison of versions needs old copies and enough requests.
 func (v *meshView) requestsAllowShortProofs(a *appPlan) bool {
 	if !a.RolloutComparesVersions() {
 		return true
