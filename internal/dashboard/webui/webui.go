@@ -1,5 +1,5 @@
 // Package webui serves the web dashboard of a mesh on loopback. It is a client of one agent and runs in the user's own
-// process, so no agent opens a port for it. The browser reaches only the routes in this file, never the agent's whole API.
+// process, so no agent opens a port for it. The browser reaches only the routes of this package, never the agent's whole API.
 package webui
 
 import (
@@ -52,18 +52,11 @@ func New(cfg Config) (*Server, error) {
 	s.routes.HandleFunc("POST /session", s.auth.openSession)
 
 	proxy := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
-	for pattern, handler := range map[string]http.HandlerFunc{
-		"GET /live":                    s.feed.serve,
-		"GET /why":                     proxy.serveCausingEvents,
-		"GET /output":                  proxy.serveLogs,
-		"GET /whatif":                  proxy.serveHostLossPreview,
-		"POST /v1/apps/{app}/restart":  proxy.forwardAction,
-		"POST /v1/apps/{app}/stop":     proxy.forwardAction,
-		"POST /v1/apps/{app}/start":    proxy.forwardAction,
-		"POST /v1/apps/{app}/rollback": proxy.forwardAction,
-		"POST /v1/thaw":                proxy.forwardAction,
-	} {
-		s.routes.HandleFunc(pattern, s.auth.requireSession(handler))
+	streams := map[string]http.HandlerFunc{"GET /live": s.feed.serve, "GET /output": proxy.serveLogs}
+	for _, routes := range []map[string]http.HandlerFunc{streams, proxy.routes()} {
+		for pattern, handler := range routes {
+			s.routes.HandleFunc(pattern, s.auth.requireSession(handler))
+		}
 	}
 	return s, nil
 }

@@ -1,28 +1,12 @@
-// The dashboard: it follows /live and draws its four sections.
+// The dashboard: it follows /live and draws its sections.
 import { render } from './lib/preact.js';
 import { useEffect, useMemo, useState } from './lib/hooks.js';
 import { Denied, follow, openSession } from './server.js';
 import { Icon, html } from './parts.js';
 import { Troubles } from './troubles.js';
-import { Apps } from './apps.js';
-import { Hosts } from './hosts.js';
+import { Sections, apply, sectionNames } from './sections.js';
 import { Story } from './story.js';
 import { CopyPanel } from './copy.js';
-
-// merge applies a delta to a list. Unchanged items keep their identity, so they are not redrawn.
-function merge(list, delta, field) {
-  if (!delta) return list;
-  const items = new Map([...(list ?? []).map((item) => [item[field], item]), ...Object.entries(delta.changed)]);
-  return (delta.order ?? list.map((item) => item[field])).map((key) => items.get(key));
-}
-
-const apply = (mesh, update) => ({
-  write: update.write,
-  summary: update.summary ?? mesh.summary,
-  apps: merge(mesh.apps, update.apps, 'name'),
-  hosts: merge(mesh.hosts, update.hosts, 'name'),
-  story: merge(mesh.story, update.story, 'id'),
-});
 
 // useMesh follows the mesh, and connects again after a break.
 function useMesh(filter) {
@@ -49,11 +33,11 @@ function goTo(id) {
   section.scrollIntoView();
 }
 
-const Header = ({ summary, write }) => html`
+const Header = ({ summary, sections, write }) => html`
   <header>
     <h1><img src="icon.svg" alt="" />ganglion ${summary && html`<span>${summary.mesh}</span>`}</h1>
     ${summary && html`
-      <nav aria-label="Sections">${['Apps', 'Hosts', 'Story'].map((name) => html`<button class="link" onClick=${() => goTo(name.toLowerCase())}>${name}</button>`)}</nav>
+      <nav aria-label="Sections">${[...sections, 'Story'].map((name) => html`<button class="link" onClick=${() => goTo(name.toLowerCase())}>${name}</button>`)}</nav>
       <p>through ${summary.agent} · ${write ? 'may change the mesh' : 'read-only'}</p>`}
   </header>`;
 
@@ -62,7 +46,8 @@ const Alert = ({ children }) => html`<p class="alert" role="alert"><${Icon} leve
 function Page({ refusal }) {
   const [filter, setFilter] = useState({});
   const [copy, setCopy] = useState();
-  const { summary, apps, hosts, story, write, broken, denied } = useMesh(filter);
+  const mesh = useMesh(filter);
+  const { summary, apps, story, write, broken, denied } = mesh;
   const go = useMemo(() => ({ copy: setCopy, story: (about) => { setFilter(about); goTo('story'); } }), []);
   useEffect(() => {
     const urgent = summary?.troubles.filter((t) => t.level !== 'notice').length;
@@ -71,15 +56,14 @@ function Page({ refusal }) {
 
   const stale = !broken && summary?.leaderless ? 'as the reachable hosts know them' : (broken || summary?.stale) && 'as last seen';
   return html`
-    <${Header} summary=${summary} write=${write} />
+    <${Header} summary=${summary} sections=${sectionNames(mesh)} write=${write} />
     <main>
       ${denied && html`<${Alert}>Refused: ${refusal ?? denied}.<//>`}
       ${broken && html`<${Alert}>This page is not live: ganglion ui has ended. Start it again, and open the address that it prints.<//>`}
       ${!summary && !denied && !broken && html`<p class="quiet" role="status">Asking the agent…</p>`}
       ${summary && html`
         ${!broken && html`<${Troubles} summary=${summary} write=${write} go=${go} />`}
-        <${Apps} apps=${apps} stale=${stale} go=${go} />
-        <${Hosts} hosts=${hosts} go=${go} />
+        <${Sections} mesh=${mesh} stale=${stale} go=${go} />
         <${Story} story=${story} filter=${filter} clear=${() => go.story({})} />
         ${copy && html`<${CopyPanel} key=${copy} id=${copy} apps=${apps} write=${write} close=${() => setCopy()} />`}`}
     </main>`;

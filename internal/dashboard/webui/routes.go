@@ -1,0 +1,16 @@
+package webui
+
+import "net/http"
+
+// routes returns the queries and actions that the browser may send to the agent.
+func (a *agentProxyHandlers) routes() map[string]http.HandlerFunc {
+	return map[string]http.HandlerFunc{
+		"GET /why":                     a.serveCausingEvents,
+		"GET /whatif":                  a.serveHostLossPreview,
+		"POST /v1/apps/{app}/restart":  a.forwardAction,
+		"POST /v1/apps/{app}/stop":     a.forwardAction,
+		"POST /v1/apps/{app}/start":    a.forwardAction,
+		"POST /v1/apps/{app}/rollback": a.forwardAction,
+		"POST /v1/thaw":                a.forwardAction,
+	}
+}
