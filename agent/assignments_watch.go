@@ -24,7 +24,7 @@ import (
 const confirmTimeout = 5 * time.Second
 
 // assignmentWatch fetches this host's assignments, and writes them to disk before they are applied. It never goes back to
-// older assignments (S3 in docs/promises.md).
+// older assignments (S3 in docs/internals/promises.md).
 type assignmentWatch struct {
 	self              *mesh.Self
 	pool              *gossip.Pool

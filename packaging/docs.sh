@@ -10,7 +10,7 @@ repository=https://github.com/ganglion-mesh/ganglion/blob/main
 # repository, UP from the target to the top of the documents. @ marks links that are done.
 add() {
 	mkdir -p "$(dirname "$dir/$2")"
-	sed -e "s#](\($3docs/\|$4\)decisions/#](@$repository/docs/decisions/#g" \
+	sed -e "s#](\($3docs/\|$4\)internals/#](@$repository/docs/internals/#g" \
 		-e "s#]($3docs/#](@$4#g" \
 		-e "s#]($3events/EVENTS\.md#](@$4EVENTS.md#g" \
 		-e "s#]($3\(CHANGELOG\|SECURITY\)\.md#](@$4\1.md#g" \
@@ -27,7 +27,7 @@ add examples/README.md examples/README.md ../ ../
 add events/EVENTS.md EVENTS.md ../ ''
 add CHANGELOG.md CHANGELOG.md '' ''
 add SECURITY.md SECURITY.md '' ''
-find docs -name '*.md' ! -path 'docs/decisions/*' | while read -r page; do
+find docs -name '*.md' ! -path 'docs/internals/*' | while read -r page; do
 	case ${page#docs/} in
 	*/*) add "$page" "${page#docs/}" ../../ ../ ;;
 	*) add "$page" "${page#docs/}" ../ '' ;;

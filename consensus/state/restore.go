@@ -14,10 +14,10 @@ const MaxRestore = 32 << 20
 
 // Restore is the command that returns a mesh to the declarations of a snapshot. It also raises the era, a counter of
 // restores. Hosts compare eras before log indexes, so the restored state counts as newer than anything that they have. See
-// "no older assignments" (S3) in docs/promises.md.
+// "no older assignments" (S3) in docs/internals/promises.md.
 //
 // It works like applying all saved declarations with --prune. An existing app goes through a normal rollout, in which
-// matching copies keep running. The usual guarantees in docs/promises.md hold: "disruption budget" (S5) and "contained
+// matching copies keep running. The usual guarantees in docs/internals/promises.md hold: "disruption budget" (S5) and "contained
 // rollout" (S6). A deleted app comes back with its stored versions, and its copies return to their former hosts. Generation
 // numbers are not restored, because they are log indexes and must stay unique.
 //

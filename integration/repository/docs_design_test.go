@@ -24,7 +24,7 @@ func TestFunctionsNamedInDesignDiagramsExist(t *testing.T) {
 		}
 	}
 
-	diagrams := fenced(t, "docs/design.md", "text")
+	diagrams := fenced(t, "docs/internals/design.md", "text")
 	if len(diagrams) < 4 {
 		t.Errorf("%d diagrams", len(diagrams))
 	}

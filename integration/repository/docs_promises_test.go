@@ -15,10 +15,10 @@ var (
 	code     = regexp.MustCompile(`\b(?:S[0-9]{1,2}|L[0-9]{1,2}|A[1-4])\b`)
 )
 
-// TestDocumentedPromisesNameExistingTests checks that each test that docs/promises.md names exists, and that the page
+// TestDocumentedPromisesNameExistingTests checks that each test that docs/internals/promises.md names exists, and that the page
 // defines each code that comments cite.
 func TestDocumentedPromisesNameExistingTests(t *testing.T) {
-	page := text(t, "docs/promises.md")
+	page := text(t, "docs/internals/promises.md")
 	tests, cited := map[string]bool{}, map[string]string{}
 	err := filepath.WalkDir(".", func(path string, e fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) != ".go" {
@@ -45,7 +45,7 @@ func TestDocumentedPromisesNameExistingTests(t *testing.T) {
 	}
 	for code, path := range cited {
 		if !strings.Contains(page, "("+code+")") && !strings.Contains(page, "| "+code+" |") {
-			t.Errorf("%s cites %s, which docs/promises.md does not define", path, code)
+			t.Errorf("%s cites %s, which docs/internals/promises.md does not define", path, code)
 		}
 	}
 }

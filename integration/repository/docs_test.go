@@ -24,7 +24,7 @@ func pages(t *testing.T) []string {
 	t.Helper()
 	out := []string{"README.md", "SECURITY.md", "CONTRIBUTING.md", "CHANGELOG.md", "examples/README.md"}
 	err := filepath.WalkDir("docs", func(path string, e fs.DirEntry, err error) error {
-		if err == nil && path == "docs/decisions" {
+		if err == nil && path == "docs/internals/decisions" {
 			return fs.SkipDir
 		}
 		if filepath.Ext(path) == ".md" {
@@ -160,7 +160,7 @@ var (
 // TestRelativeLinksInTheDocsResolve checks that the target of every relative link exists.
 func TestRelativeLinksInTheDocsResolve(t *testing.T) {
 	all := pages(t)
-	for _, pattern := range []string{"*/DESIGN.md", "*/*/DESIGN.md", "docs/decisions/*.md", "events/*.md"} {
+	for _, pattern := range []string{"*/DESIGN.md", "*/*/DESIGN.md", "docs/internals/decisions/*.md", "events/*.md"} {
 		more, err := filepath.Glob(pattern)
 		if err != nil || len(more) == 0 {
 			t.Fatalf("%s: %d, %v", pattern, len(more), err)

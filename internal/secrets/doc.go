@@ -5,5 +5,5 @@
 // fetches the values that a host's copies use, and stores them encrypted with a key of that host.
 //
 // Keys and values are only ever pulled, over mutual TLS, so the sender always knows the receiver by
-// its certificate. docs/decisions/0009-secrets-are-versions.md has the reasons.
+// its certificate. docs/internals/decisions/0009-secrets-are-versions.md has the reasons.
 package secrets

@@ -1,6 +1,6 @@
 // Package quorum recovers a mesh that has permanently lost most of its voters. It surveys all hosts, and the host with
 // the most complete Raft log continues as the only voter. state.State.RebuildAfterQuorumLoss merges the survey into the state. See
-// docs/decisions/0011-recovery-of-a-quorum.md.
+// docs/internals/decisions/0011-recovery-of-a-quorum.md.
 package quorum
 
 import (
