@@ -11,6 +11,8 @@ func (a *agentProxyHandlers) routes() map[string]http.HandlerFunc {
 		"POST /v1/apps/{app}/stop":     a.forwardAction,
 		"POST /v1/apps/{app}/start":    a.forwardAction,
 		"POST /v1/apps/{app}/rollback": a.forwardAction,
+		"POST /v1/apps/{app}/dismiss":  a.forwardAction,
+		"POST /v1/sets/{set}/rollback": a.forwardAction,
 		"POST /v1/thaw":                a.forwardAction,
 	}
 }

@@ -120,7 +120,7 @@ func TestGuardRefusesForeignRequests(t *testing.T) {
 
 func TestReadOnlyDashboardRefusesChanges(t *testing.T) {
 	s := newSession(t, false)
-	for _, path := range []string{"thaw", "apps/web/restart", "apps/web/stop", "apps/web/start", "apps/web/rollback"} {
+	for _, path := range []string{"thaw", "apps/web/restart", "apps/web/stop", "apps/web/start", "apps/web/rollback", "apps/web/dismiss", "sets/shop/rollback"} {
 		if resp := s.do("POST /v1/"+path, "{}", nil); resp.StatusCode != 403 || s.agent.asked.Load() > 0 {
 			t.Errorf("%s: %s", path, resp.Status)
 		}
