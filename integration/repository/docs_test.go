@@ -22,7 +22,7 @@ import (
 // beside the sources. Texts for developers are only searched for dead links.
 func pages(t *testing.T) []string {
 	t.Helper()
-	out := []string{"README.md", "SECURITY.md", "CONTRIBUTING.md", "CHANGELOG.md", "examples/README.md"}
+	out := []string{"README.md", "SECURITY.md", "CONTRIBUTING.md", "CHANGELOG.md", "examples/README.md", "integration/README.md"}
 	err := filepath.WalkDir("docs", func(path string, e fs.DirEntry, err error) error {
 		if err == nil && path == "docs/internals/decisions" {
 			return fs.SkipDir
