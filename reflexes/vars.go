@@ -18,7 +18,7 @@ type Var struct {
 	Type   expr.Type
 	Unit   string // such as "ratio", "bytes" or "seconds"; "" for plain numbers, strings and booleans
 	Scope  Scope  // the kind of object that the variable describes, such as a host or a disk
-	Source string // where the values come from, for the documentation
+	Source string // where the values come from, as the API reports it
 	Doc    string // a one-line description
 	// MaxAge is the age after which a value is unknown, unless the rule overrides it. Zero means that values do not expire,
 	// because the sense reports each change.
@@ -104,10 +104,10 @@ func VarsMarkdown() string {
 	var b strings.Builder
 	for s := ScopeHost; s <= ScopeSense; s++ {
 		fmt.Fprintf(&b, "\n### Of %s\n\n", scopeTitles[s])
-		b.WriteString("| variable | type | unit | kind | known for | from | |\n|---|---|---|---|---|---|---|\n")
+		b.WriteString("| variable | type | kind | known for | meaning |\n|---|---|---|---|---|\n")
 		for _, id := range Vars() {
 			if v := id.Info(); v.Scope == s {
-				fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s |\n", v.Name, v.Type, v.Unit, v.Kind(), maxAgeText(v), v.Source, v.Doc)
+				fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", v.Name, v.Type, v.Kind(), maxAgeText(v), v.Doc)
 			}
 		}
 	}

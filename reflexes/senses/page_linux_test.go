@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-var update = flag.Bool("update", false, "write the table of senses into docs/reflexes/variables.md")
+var update = flag.Bool("update", false, "write the table of senses into DESIGN.md")
 
-const page = "../../docs/reflexes/variables.md"
+const page = "DESIGN.md"
 
 // pageRows list the source, the requirements and the fallback of each sense.
 var pageRows = map[string]struct{ from, needs, else_ string }{
@@ -52,7 +52,7 @@ var pageRows = map[string]struct{ from, needs, else_ string }{
 	},
 }
 
-// sensesTable is the table of docs/reflexes/variables.md.
+// sensesTable is the table of DESIGN.md.
 func sensesTable(t *testing.T) string {
 	t.Helper()
 	senses, err := Standard(StandardConfig{Now: bootNow, Copies: NewMonitoredCopies()})
@@ -122,6 +122,6 @@ func TestDocsListTheBuiltInSensesAsInTheCode(t *testing.T) {
 		}
 	}
 	if !*update && want != string(b) {
-		t.Error("docs/reflexes/variables.md does not say what the senses are; run go test ./reflexes/senses -run TestDocsListTheBuiltInSensesAsInTheCode -update")
+		t.Error("DESIGN.md does not say what the senses are; run go test ./reflexes/senses -run TestDocsListTheBuiltInSensesAsInTheCode -update")
 	}
 }
