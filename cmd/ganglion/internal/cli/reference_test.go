@@ -5,6 +5,7 @@ package cli
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +34,9 @@ func TestReferencePageMatchesTheCode(t *testing.T) {
 
 var optionalFlags = regexp.MustCompile(` \[(--?[a-z][^]]*|flags)\]`)
 
+// commonFlags would stand in most lines, so the page explains them once.
+var commonFlags = []string{"output", "detach", "timeout", "yes"}
+
 func referenceLine(cmd *cobra.Command) string {
 	use := strings.TrimPrefix(cmd.Parent().CommandPath()+" "+optionalFlags.ReplaceAllString(cmd.Use, ""), "ganglion ")
 	line := fmt.Sprintf("- **`%s`**: %s.", use, cmd.Short)
@@ -41,7 +45,7 @@ func referenceLine(cmd *cobra.Command) string {
 	}
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch {
-		case f.Hidden:
+		case f.Hidden, slices.Contains(commonFlags, f.Name):
 		case f.Shorthand != "":
 			line += " `-" + f.Shorthand + "`/`--" + f.Name + "`"
 		default:
