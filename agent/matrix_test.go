@@ -10,6 +10,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -29,7 +30,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
-var updateDocs = flag.Bool("update", false, "rewrite the tables of SECURITY.md and docs/files.md")
+var updateDocs = flag.Bool("update", false, "rewrite the generated parts of SECURITY.md and of the pages on files and routes")
 
 // The generated part of SECURITY.md lies between these lines.
 const (
@@ -69,7 +70,7 @@ func (c column) at(t *testing.T, h *host) credential {
 }
 
 // TestAccessToEveryRouteAndPortMatchesTheSecurityDocument calls every route and port of real agents as every kind of caller, and
-// compares the outcome with SECURITY.md. The requests are about host h2 and the app "none".
+// compares the outcome with SECURITY.md, and each route's right with its page. The requests are about host h2 and the app "none".
 func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 	t.Parallel()
 	hosts := startStar(t, 3)
@@ -109,6 +110,7 @@ func TestAccessToEveryRouteAndPortMatchesTheSecurityDocument(t *testing.T) {
 		{name: "revoked", id: revoked.id, token: revoked.token.ID},
 	}
 	comparePublished(t, portTable(t, h1, columns)+"\n"+routeTable(t, hosts, columns, ended))
+	compareRightsOfRoutes(t, memberOf(h1.agent).api.Routes())
 }
 
 func comparePublished(t *testing.T, tables string) {
@@ -158,7 +160,8 @@ func measure(rows, columns int, served func(row, column int) bool) [][]string {
 	return cells
 }
 
-// routeTable has one row for the routes with the same right and the same outcomes.
+// routeTable has one row for the routes with the same right and the same outcomes. The row with most routes of a right does not
+// list them, because the pages on the API do.
 func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]bool) string {
 	h1 := hosts[0]
 	var leader, nonVoter []credential
@@ -191,19 +194,34 @@ func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]
 		outcomes[row][last] = cells[0]
 	}
 
-	routes := map[string][]string{} // by the rest of their row
+	routes := map[string]map[string][]string{} // by right, and then by outcomes
 	for i, route := range all {
-		cells := append([]string{route.Right}, outcomes[i]...)
+		cells := strings.Join(outcomes[i], " | ")
 		if ended[route.Pattern] {
-			cells[len(cells)-1] += " (ends)"
+			cells += " (ends)"
 		}
-		row := strings.Join(cells, " | ")
-		routes[row] = append(routes[row], "`"+route.Pattern+"`")
+		if routes[route.Right] == nil {
+			routes[route.Right] = map[string][]string{}
+		}
+		routes[route.Right][cells] = append(routes[route.Right][cells], "`"+route.Pattern+"`")
 	}
+
 	var rows []string
-	for row, list := range routes {
-		slices.Sort(list)
-		rows = append(rows, tableRow(row, strings.Join(list, ", ")))
+	for right, byOutcomes := range routes {
+		usual := slices.MaxFunc(slices.Sorted(maps.Keys(byOutcomes)), func(a, b string) int {
+			return len(byOutcomes[a]) - len(byOutcomes[b])
+		})
+		for cells, list := range byOutcomes {
+			slices.Sort(list)
+			names := strings.Join(list, ", ")
+			switch {
+			case len(byOutcomes) == 1:
+				names = "all"
+			case cells == usual:
+				names = "all others"
+			}
+			rows = append(rows, tableRow(right, cells, names))
+		}
 	}
 	slices.Sort(rows)
 	return tableHead(append(slices.Clone(columns), column{name: "routes"}), "right") + strings.Join(rows, "")

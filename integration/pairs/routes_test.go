@@ -45,9 +45,9 @@ var excused = map[string][]string{
 func TestRandomTestsCoverEveryWritingRoute(t *testing.T) {
 	source, err := os.ReadFile("../../agent/internal/server/routes.go")
 	must(t, err)
-	security, err := os.ReadFile("../../SECURITY.md") // its generated table has the right of each route
+	page, err := os.ReadFile("../../docs/internals/agent-api.md") // its generated column has the right of each route
 	must(t, err)
-	ofAgents := strings.Join(regexp.MustCompile(`(?m)^\| agent \|.*`).FindAllString(string(security), -1), "")
+	ofAgents := strings.Join(regexp.MustCompile(`(?m)^\|[^|]+\| agent \|`).FindAllString(string(page), -1), "")
 	listed := slices.Concat(slices.Collect(maps.Values(excused))...)
 	for _, op := range slices.Concat(operations, projectOperations) {
 		listed = append(listed, op.routes...)

@@ -7,7 +7,7 @@ import (
 )
 
 // Permission is what an operation requires of its callers: one of the first group of constants, and at most one of the
-// second. SECURITY.md lists the permission of each route.
+// second. docs/api.md lists the permission of each route, and SECURITY.md who has it.
 type Permission uint8
 
 // By default, each permission admits the fully trusted callers: the local socket, other agents, and certificates of the
@@ -51,7 +51,7 @@ const workerShift = 4
 // withoutWorkers returns the part of the permission that applies to all callers but workers.
 func (p Permission) withoutWorkers() Permission { return p & (1<<workerShift - 1) }
 
-// String returns the name of the permission in SECURITY.md.
+// String returns the name of the permission in the manual.
 func (p Permission) String() string {
 	return [1 << workerShift]string{
 		ReadAny: "read", ReadApp: "read app", ReadMesh: "read mesh", WriteAny: "write", WriteApp: "write app", WriteMesh: "write mesh",
