@@ -49,6 +49,7 @@ func (m savingMesh) startAgent(h *rig.Host) {
 
 // join adds the second host.
 func (m savingMesh) join() *rig.Host {
+	rig.AllowPlainLink(m.Hosts[0].Must)
 	m.Hosts[1].StartAgent()
 	m.Hosts[1].Must("join", m.Hosts[0].Addr, "--token", m.Token())
 	m.AwaitHosts(2)
