@@ -167,9 +167,16 @@ func TestRestoreKeepsANewerMirror(t *testing.T) {
 func TestMirrorsMoveOffFullDisks(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, _ := h.roles(copy)
-		h.fill(holders[0], 20<<20)
+		full := holders[0]
+		h.fill(full, 20<<20)
 		h.awaitMirrors()
-		_, holders, _ = h.roles(copy) // a full disk causes elections, and a new leader has yet to hear of the mirror
+		// The leader lists the former holder until the new one has reported its mirror.
+		h.await("the mirror has left "+full, func() error {
+			if _, holders, _ = h.roles(copy); len(holders) != 1 || holders[0] == full {
+				return fmt.Errorf("the holders are %v", holders)
+			}
+			return nil
+		})
 		h.fill(home, 0)
 		h.wait(3 * time.Second)
 		must(h.t, h.move(copy, api.MoveRequest{Host: holders[0]}))
