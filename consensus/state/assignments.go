@@ -314,5 +314,6 @@ func (a App) specAtVersion(version string) intent.App {
 	spec := spec.WithVolumesOf(a.Spec, versioned).WithPortsOf(versioned)
 	spec.Run, spec.Resources, spec.Checks, spec.Secrets = versioned.Run, versioned.Resources, versioned.Checks, versioned.Secrets
 	spec.Files, spec.Mounts, spec.Restart.On = versioned.Files, versioned.Mounts, versioned.Restart.On
+	spec.Sandbox, spec.Stop.FirstSignal, spec.Stop.MainOnly = versioned.Sandbox, versioned.Stop.FirstSignal, versioned.Stop.MainOnly
 	return spec
 }
