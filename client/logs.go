@@ -26,11 +26,20 @@ type LogOptions struct {
 	Grep      string
 	SinceTime time.Time // only output from this time on
 	UntilTime time.Time // only output from before this time; not with Follow
+
+	// After continues an earlier read. It holds the last chunk of each copy and host. Their output goes on behind that
+	// chunk, whatever Since and SinceTime say. Tail would drop lines, and should be 0.
+	After []api.LogChunk
 }
 
 func (o LogOptions) toQuery() url.Values {
 	query := queryOf("follow", flagText(o.Follow), "tail", formatIfPositive(o.Tail), "since", formatIfPositive(o.Since), "version", o.Version)
 	maps.Copy(query, o.filterQuery())
+	position := logPosition{}
+	for _, chunk := range o.After {
+		position.advance(chunk)
+	}
+	position.resume(query)
 	if o.Run != nil {
 		query.Set("from", o.Run.From)
 		query.Set("until", o.Run.Until)
