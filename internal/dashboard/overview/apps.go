@@ -34,6 +34,10 @@ type App struct {
 	Traffic string  `json:"traffic,omitempty"` // summary of the request rate, errors and latency, if the app has routes
 	Roles   string  `json:"roles,omitempty"`   // text that says which copy has which role, such as database primary
 	Copies  []Copy  `json:"copies"`
+	// Created distinguishes the app from a deleted app of the same name.
+	Created uint64 `json:"created,omitempty"`
+	// AwaitsData is set while the app must stay stopped, because apply --copy-data has yet to copy its files.
+	AwaitsData bool `json:"awaits_data,omitempty"`
 }
 
 // Copy is one copy of an App.
@@ -50,6 +54,8 @@ type Copy struct {
 	OwnAddr string  `json:"own_addr,omitempty"` // the copy's IP address, if it has a network of its own
 	Mirror  string  `json:"mirror,omitempty"`   // the mirror's status as text; empty if the app declares no mirror
 	Backup  string  `json:"backup,omitempty"`
+	// Stopped is set if a user or a reflex has stopped the copy, even if its process has not ended yet or its host is lost.
+	Stopped bool `json:"stopped,omitempty"`
 	// Restarts counts the restarts in each of the last 60 minutes, the oldest first. It is nil if there were none.
 	Restarts []int `json:"restarts,omitempty"`
 }
@@ -76,7 +82,7 @@ func buildApps(in Input, v troubles.Verdict, now time.Time) []App {
 	for _, st := range in.Apps {
 		a := App{
 			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: v.WorstSeverityOfApp(st), Why: v.Reason(st),
-			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
+			Ready: st.Ready, Want: st.Want, Created: st.Created, AwaitsData: st.AwaitsData, Copies: make([]Copy, 0, len(st.Copies)),
 		}
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
 			a.State += " (" + string(st.Rollout.Phase) + ")"
@@ -154,6 +160,7 @@ func newCopy(cs topology.CopyStatus) Copy {
 	case cs.State == topology.CopyRunning:
 		c.State = "not ready"
 	}
+	c.Stopped = cs.Stop != "" || cs.State == topology.CopyStopped && !cs.Done
 	c.State += statustext.Roles(cs)
 	return c
 }

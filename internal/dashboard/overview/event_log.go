@@ -20,7 +20,8 @@ type EventSummary struct {
 	Hosts []string       `json:"hosts,omitempty"` // the hosts that it is about
 }
 
-// EventLog is a list of event descriptions, the oldest first. Neither the list nor its lines may be changed.
+// EventLog is a list of event descriptions, the oldest first. Neither the list nor its lines may be changed. It is nil
+// until the first event has been read, which each host's vitals ensure.
 type EventLog []*EventSummary
 
 // Last returns the last n lines about an app and a host, the newest first. An empty name

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
@@ -16,15 +17,19 @@ func countApps(apps []topology.AppStatus, v troubles.Verdict) (n appCounts) {
 		switch {
 		case v.WorstSeverityOfApp(st) != troubles.Well:
 			n.unwell++
+		case st.State == topology.AppStopped, st.State == topology.AppSteady && isScaledToZero(st):
+			n.stopped++
 		case st.State == topology.AppSteady:
 			n.well++
-		case st.State == topology.AppStopped:
-			n.stopped++
 		default:
 			n.changing++
 		}
 	}
 	return n
+}
+
+func isScaledToZero(st topology.AppStatus) bool {
+	return !troubles.IsJob(st) && st.Kind != intent.KindPerHost && st.Want+len(st.Copies) == 0
 }
 
 func headline(in Input, v troubles.Verdict) string {

@@ -32,6 +32,7 @@ type History struct {
 	restarts map[string][]troubles.Restart      // by copy
 	exits    map[string]string                  // the last exit or stop of each copy, until its restart
 	boots    map[string]troubles.HostBootRecord // the last boot of each host
+	deleted  map[string]time.Time               // when each app was last deleted
 }
 
 // vitalsSample is the CPU, memory and disk usage of a host in one minute of Unix time.
@@ -45,6 +46,7 @@ func NewHistory() *History {
 	return &History{
 		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{},
 		restarts: map[string][]troubles.Restart{}, exits: map[string]string{}, boots: map[string]troubles.HostBootRecord{},
+		deleted: map[string]time.Time{},
 	}
 }
 
@@ -68,6 +70,9 @@ func (h *History) Add(e events.Event) {
 	case "app.exited", "app.stopped": // a stop that precedes a restart names the rule or the check that caused it
 		h.exits[id] = line.Text
 	case "app.restarted":
+		if app, _, _ := strings.Cut(id, "/"); e.Time.Before(h.deleted[app]) {
+			break
+		}
 		all := append(h.restarts[id], troubles.Restart{At: e.Time, Exit: h.exits[id]})
 		h.restarts[id] = all[max(0, len(all)-maxRestarts):]
 		delete(h.exits, id)
@@ -78,10 +83,27 @@ func (h *History) Add(e events.Event) {
 		}
 	case "app.unplaced":
 		delete(h.exits, id)
+	case "intent.removed":
+		var removed events.IntentRemoved
+		if json.Unmarshal(e.Data, &removed) == nil && removed.Kind == "app" {
+			h.forgetDeletedApp(strings.TrimPrefix(e.Subject, "intent/"), e.Time)
+		}
 	case "host.booted":
 		var b events.HostBooted
 		if json.Unmarshal(e.Data, &b) == nil && e.Time.After(h.boots[e.Host()].At) {
 			h.boots[e.Host()] = troubles.HostBootRecord{At: e.Time, Clean: b.Clean}
+		}
+	}
+}
+
+// forgetDeletedApp drops the restarts of a deleted app, so that a new app of the same name does not show them.
+func (h *History) forgetDeletedApp(app string, at time.Time) {
+	if at.After(h.deleted[app]) {
+		h.deleted[app] = at
+	}
+	for id := range h.restarts {
+		if strings.HasPrefix(id, app+"/") {
+			h.restarts[id] = h.restartsSince(id, at)
 		}
 	}
 }
@@ -112,7 +134,7 @@ func (h *History) sortAndTrim() {
 	h.lines, h.unsorted = lines[extra:], false
 }
 
-// Forget drops the restarts, boots and vitals that are older than Past.
+// Forget drops the restarts, boots, deletions and vitals that are older than Past.
 func (h *History) Forget(now time.Time) {
 	for id := range h.restarts {
 		if h.restarts[id] = h.restartsSince(id, now.Add(-Past)); len(h.restarts[id]) == 0 {
@@ -120,6 +142,7 @@ func (h *History) Forget(now time.Time) {
 		}
 	}
 	maps.DeleteFunc(h.boots, func(_ string, b troubles.HostBootRecord) bool { return now.Sub(b.At) > Past })
+	maps.DeleteFunc(h.deleted, func(_ string, at time.Time) bool { return now.Sub(at) > Past })
 	for host, ring := range h.vitals {
 		if !slices.ContainsFunc(ring[:], func(s vitalsSample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
 			delete(h.vitals, host)
@@ -130,6 +153,9 @@ func (h *History) Forget(now time.Time) {
 func (h *History) sortedEventLines() EventLog {
 	if h.unsorted {
 		h.sortAndTrim()
+	}
+	if h.lines == nil && len(h.vitals) > 0 { // the events were read, and only vitals were among them
+		return EventLog{}
 	}
 	return slices.Clip(h.lines)
 }

@@ -114,3 +114,35 @@ func FuzzLine(f *testing.F) {
 		}
 	})
 }
+
+func TestANewAppDoesNotInheritTheRestartsOfADeletedOne(t *testing.T) {
+	history := []events.Event{
+		event(9*time.Minute, "h2", "app.restarted", "app/web/0", `{}`),
+		event(8*time.Minute, "h2", "app.restarted", "app/web-2/0", `{}`),
+		event(7*time.Minute, "h2", "app.restarted", "app/web/1", `{}`),
+		event(2*time.Minute, "h2", "app.restarted", "app/web/1", `{}`),
+	}
+	deleted := event(5*time.Minute, "h1", "intent.removed", "intent/web", `{"kind":"app"}`)
+	for at := range len(history) + 1 { // the leader's events may arrive before or after those of h2
+		h := NewHistory()
+		h.Add(event(time.Minute, "h3", "intent.removed", "intent/web-2", `{"kind":"reflex"}`))
+		for _, e := range slices.Insert(slices.Clone(history), at, deleted) {
+			h.Add(e)
+		}
+		for id, want := range map[string]int{"web/0": 0, "web/1": 1, "web-2/0": 1} {
+			if got := len(h.restartsSince(id, now.Add(-Past))); got != want {
+				t.Errorf("with the deletion at %d: %s has %d restarts, want %d", at, id, got, want)
+			}
+		}
+	}
+}
+
+func TestAStoryThatWasNotReadDiffersFromAnEmptyOne(t *testing.T) {
+	h := NewHistory()
+	if h.sortedEventLines() != nil {
+		t.Error("the story counts as read before the first event")
+	}
+	if h.Add(event(0, "h1", "host.vitals", "host/h1", `{}`)); h.sortedEventLines() == nil {
+		t.Error("the story of a quiet mesh counts as not read")
+	}
+}
