@@ -3,7 +3,11 @@ package dashboard
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +23,8 @@ import (
 // browser is a headless Chromium with one tab and an empty profile.
 type browser struct {
 	testing.TB
-	ctx context.Context
+	ctx      context.Context
+	closeTab func()
 
 	mu      sync.Mutex
 	console []string
@@ -33,8 +38,13 @@ func newBrowser(t testing.TB) *browser {
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-lcd-text", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")) // the dashboard works offline
 	ctx, release := chromedp.NewExecAllocator(context.Background(), options...)
-	ctx, closeTab := chromedp.NewContext(ctx)
-	b := &browser{TB: t, ctx: ctx}
+	t.Cleanup(release)
+	return attachTab(t, ctx)
+}
+
+func attachTab(t testing.TB, parent context.Context, options ...chromedp.ContextOption) *browser {
+	ctx, closeTab := chromedp.NewContext(parent, options...)
+	b := &browser{TB: t, ctx: ctx, closeTab: closeTab}
 	messages := chromedp.Console(ctx)
 	var reading sync.WaitGroup
 	reading.Go(func() {
@@ -49,13 +59,49 @@ func newBrowser(t testing.TB) *browser {
 	})
 	t.Cleanup(func() {
 		closeTab()
-		release()
 		reading.Wait()
 		if left := b.takeConsole(); left != "" {
 			t.Errorf("the console has:\n%s", left)
 		}
 	})
 	return b
+}
+
+// newTab opens a URL in another window of the same browser, so that both are visible. The tab's
+// console may have failed requests.
+func (b *browser) newTab(url string) *browser {
+	b.Helper()
+	tab := attachTab(b.TB, b.ctx, chromedp.WithNewWindow(true))
+	b.Cleanup(tab.dropFailedRequests)
+	b.Cleanup(tab.closeTab)
+	run(tab, chromedp.Navigate(url))
+	return tab
+}
+
+// dropFailedRequests removes the browser's own messages about failed requests from the console.
+func (b *browser) dropFailedRequests() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.console = slices.DeleteFunc(b.console, func(m string) bool { return strings.HasPrefix(m, "Failed to load resource") })
+}
+
+var pictures = flag.String("pictures", "", "save pictures of some states of the tests into this directory")
+
+// picture saves what the tab shows, in both colour schemes and on a phone, if -pictures asks for it.
+func (b *browser) picture(name string) {
+	if *pictures == "" {
+		return
+	}
+	for _, look := range []struct {
+		name, scheme string
+		width        int64
+	}{{"phone", "light", 380}, {"dark", "dark", 1280}, {"light", "light", 1280}} {
+		b.scheme(look.scheme)
+		run(b, chromedp.EmulateViewport(look.width, 900))
+		if err := os.WriteFile(filepath.Join(*pictures, name+"-"+look.name+".png"), run(b, chromedp.CaptureScreenshot()), 0o644); err != nil {
+			b.Fatal(err)
+		}
+	}
 }
 
 func (b *browser) takeConsole() string {

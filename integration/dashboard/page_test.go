@@ -116,7 +116,7 @@ func holdVersion(t *testing.T, b *browser, h *rig.Host) {
 
 func TestDashboardAsksBeforeARollbackHidesFilesFromAnApp(t *testing.T) {
 	t.Parallel()
-	agent, b := newSimulation(t, 3, 1), newBrowser(t)
+	agent, b := newFaultyAgent(t, 3, 1), newBrowser(t)
 	b.open(startUI(t, at(agent.socket), "--write").url)
 	b.click("#apps", "app-0/0")
 	b.click("dialog", "Roll back")

@@ -63,7 +63,8 @@ func (w *watcher) followUsage(ctx context.Context) {
 // outputLines is how many lines of a failed version's output are shown.
 const outputLines = 6
 
-// followFailedVersionLogs reads the last output of each failed version, once.
+// followFailedVersionLogs reads the last output of each failed version, once. It repeats a read that the loss of the
+// agent or of the leader has ended.
 func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 	for awaitSignal(ctx, w.readOutputs) {
 		in, outputs := w.input(), map[troubles.Failure][]string{}
@@ -72,7 +73,9 @@ func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 			if lines, ok := in.Outputs[f]; ok {
 				outputs[f] = lines
 			} else if failed && in.Fault == nil {
-				outputs[f] = w.lastOutput(ctx, f)
+				if lines, err := w.lastOutput(ctx, f); !client.Transient(err) {
+					outputs[f] = lines
+				}
 			}
 		}
 		if len(outputs)+len(in.Outputs) > 0 {
@@ -83,12 +86,12 @@ func (w *watcher) followFailedVersionLogs(ctx context.Context) {
 
 // lastOutput returns the last log lines of a failed version. It returns nothing if the logs have disappeared along with the
 // copy or its host. That is acceptable, because the rollout's error message includes one log line anyway.
-func (w *watcher) lastOutput(ctx context.Context, f troubles.Failure) (lines []string) {
+func (w *watcher) lastOutput(ctx context.Context, f troubles.Failure) (lines []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	query := client.LogOptions{Version: f.Version, Tail: outputLines}
 	start := 0
-	_ = Output(ctx, w.client, cmp.Or(f.Copy, f.App), query, func(more []OutputLine) bool {
+	err = Output(ctx, w.client, cmp.Or(f.Copy, f.App), query, func(more []OutputLine) bool {
 		for _, l := range more {
 			if l.start > start { // keep only the latest start, because a copy that keeps failing repeats itself
 				lines, start = nil, l.start
@@ -97,7 +100,7 @@ func (w *watcher) lastOutput(ctx context.Context, f troubles.Failure) (lines []s
 		}
 		return true
 	})
-	return lines[max(0, len(lines)-outputLines):]
+	return lines[max(0, len(lines)-outputLines):], err
 }
 
 func awaitSignal(ctx context.Context, signal <-chan struct{}) bool {

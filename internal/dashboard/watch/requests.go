@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
+	"io"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -19,8 +22,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
+// PlainError replaces the error of a read whose connection broke or timed out. That error has a URL and the socket of an ssh
+// tunnel, which mean nothing to the user and differ between attempts.
+func PlainError(err error) error {
+	_, fromAgent := errors.AsType[*api.Error](err)
+	switch {
+	case fromAgent:
+		return err
+	case errors.Is(err, context.DeadlineExceeded):
+		return errors.New("no answer came in time")
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return errors.New("the connection to the agent broke")
+	}
+	return err
+}
+
 // WhatIf asks the leader what the loss of hosts would do. It changes nothing.
 func WhatIf(ctx context.Context, mesh *client.Client, hosts []string) (overview.WhatIf, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
 	apps, err := mesh.Apps(ctx)
 	if err != nil {
 		return overview.WhatIf{}, err
@@ -105,6 +125,8 @@ func lastRestartedCopy(apps []topology.AppStatus, app string) string {
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host.
 // Each cause stands before its effect.
 func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.EventSummary, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
 	why, err := mesh.Why(ctx, target)
 	if err != nil {
 		return nil, err
@@ -114,6 +136,17 @@ func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.Ev
 		lines[i] = overview.NewEventSummary(e)
 	}
 	return lines, nil
+}
+
+// Rollback returns the action that takes an app back to its last good version, or nil if it has none. It changes nothing.
+func Rollback(ctx context.Context, mesh *client.Client, app string) (*troubles.Action, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	history, err := mesh.History(ctx, app)
+	if action, ok := overview.Rollback(app, history); ok {
+		return &action, nil
+	}
+	return nil, err
 }
 
 // PostAction sends the POST of an overview.Action, and decodes the answer into out unless that is nil.
@@ -130,9 +163,9 @@ const maxOutputLine = 2000
 
 // OutputLine is one line that a copy wrote, without control characters.
 type OutputLine struct {
-	Copy  string `json:"copy"`
-	Text  string `json:"text"`
-	Error bool   `json:"error,omitempty"` // Text is the reason why the output cannot be read
+	Copy  string
+	Text  string
+	Error bool // Text is the reason why the output cannot be read
 
 	start int // which start of the copy wrote the line
 }
@@ -143,13 +176,16 @@ func Output(ctx context.Context, mesh *client.Client, target string, query clien
 		if err != nil {
 			return err
 		}
-		var lines []OutputLine
-		for text := range strings.Lines(chunk.Data + chunk.Error) {
-			lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(clip.To(text, maxOutputLine)), chunk.Error != "", chunk.Start})
-		}
-		if len(lines) > 0 && !yield(lines) {
+		if lines := linesOf(chunk); len(lines) > 0 && !yield(lines) {
 			break
 		}
 	}
 	return nil
+}
+
+func linesOf(chunk api.LogChunk) (lines []OutputLine) {
+	for text := range strings.Lines(chunk.Data + chunk.Error) {
+		lines = append(lines, OutputLine{chunk.Copy, phrase.Printable(clip.To(text, maxOutputLine)), chunk.Error != "", chunk.Start})
+	}
+	return lines
 }

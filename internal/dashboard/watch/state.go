@@ -140,7 +140,7 @@ func (w *watcher) readHostsWithoutLeader(ctx context.Context) {
 	case err != nil && reading.Err() != nil:
 		w.update(func(in *overview.Input) { in.Fault = &troubles.Fault{Error: "it hangs, or its host is overloaded"} })
 	case err != nil:
-		w.update(func(in *overview.Input) { in.Fault = &troubles.Fault{Error: err.Error()} })
+		w.update(func(in *overview.Input) { in.Fault = &troubles.Fault{Error: PlainError(err).Error()} })
 	default:
 		w.update(func(in *overview.Input) {
 			// Use this agent's view only as a last resort. If the overview already shows a status merged from all reachable

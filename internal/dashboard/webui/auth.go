@@ -1,6 +1,7 @@
 package webui
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/json"
@@ -20,6 +21,9 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 
 // headerKey is the HTTP header that carries the session key, which must accompany the session cookie.
 const headerKey = "Ganglion-Session"
+
+// headerSocketKey carries the session key of a WebSocket, for which a page can set no other header.
+const headerSocketKey = "Sec-Websocket-Protocol"
 
 // browserAuthenticator keeps other users of the machine, and other sites in the browser, away from the agent.
 //
@@ -63,7 +67,7 @@ func (a *browserAuthenticator) requireOwnOrigin(next http.Handler) http.Handler 
 		h.Set("X-Content-Type-Options", "nosniff")
 
 		name, origin := (&url.URL{Host: r.Host}).Hostname(), r.Header.Get("Origin")
-		reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+		reads := (r.Method == http.MethodGet || r.Method == http.MethodHead) && r.Header.Get("Upgrade") == ""
 		switch {
 		case name != "127.0.0.1" && name != "localhost" && name != "::1":
 			deny(w, "the dashboard is served only as 127.0.0.1 or localhost")
@@ -103,7 +107,8 @@ func (a *browserAuthenticator) redeemCode(code string) bool {
 
 func (a *browserAuthenticator) requireSession(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if c, err := r.Cookie(a.cookie.Name); err != nil || !constantTimeEqual(c.Value, a.cookie.Value) || !constantTimeEqual(r.Header.Get(headerKey), a.key) {
+		key := cmp.Or(r.Header.Get(headerKey), r.Header.Get(headerSocketKey))
+		if c, err := r.Cookie(a.cookie.Name); err != nil || !constantTimeEqual(c.Value, a.cookie.Value) || !constantTimeEqual(key, a.key) {
 			deny(w, "this browser has no session; open the last address that ganglion printed")
 			return
 		}

@@ -1,9 +1,10 @@
 package webui
 
 import (
-	"compress/gzip"
+	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
@@ -30,15 +31,20 @@ func (a *agentProxyHandlers) serveHostLossPreview(w http.ResponseWriter, r *http
 	writeResult(w, result, err)
 }
 
-// serveLogs streams the last lines of a copy, and then each new one.
-func (a *agentProxyHandlers) serveLogs(w http.ResponseWriter, r *http.Request) {
-	out := newJSONStream(w)
-	defer out.Close()
-	err := watch.Output(r.Context(), a.client, r.FormValue("target"), client.LogOptions{Follow: true, Tail: 200},
-		func(lines []watch.OutputLine) bool { return out.send(lines) })
-	if err != nil {
-		out.send([]watch.OutputLine{{Text: err.Error(), Error: true}})
-	}
+// serveRollback answers with the action that would roll an app back, or with null.
+func (a *agentProxyHandlers) serveRollback(w http.ResponseWriter, r *http.Request) {
+	action, err := watch.Rollback(r.Context(), a.client, r.FormValue("app"))
+	writeResult(w, action, err)
+}
+
+// servePing succeeds if the agent answers now.
+func (a *agentProxyHandlers) servePing(w http.ResponseWriter, r *http.Request) {
+	_, err := a.client.Version(r.Context())
+	writeResult(w, struct{}{}, err)
+}
+
+func (a *agentProxyHandlers) streamOutput(ctx context.Context, query url.Values, send func(watch.OutputUpdate) bool) {
+	watch.FollowOutput(ctx, a.client, query.Get("target"), send)
 }
 
 // forwardAction forwards a POST to the same path of the agent's API, unless the dashboard is read-only.
@@ -58,28 +64,8 @@ func (a *agentProxyHandlers) forwardAction(w http.ResponseWriter, r *http.Reques
 
 func writeResult(w http.ResponseWriter, v any, err error) {
 	if err != nil {
-		wire.WriteError(w, err)
+		wire.WriteError(w, watch.PlainError(err))
 		return
 	}
 	wire.WriteJSON(w, http.StatusOK, v)
-}
-
-// jsonStream is a response with one JSON value per line. It is always compressed, to about a tenth: every browser accepts
-// that, and the dashboard's port may be forwarded over a slow link.
-type jsonStream struct {
-	*gzip.Writer
-	control *http.ResponseController
-}
-
-func newJSONStream(w http.ResponseWriter) jsonStream {
-	w.Header().Set("Content-Type", "application/x-ndjson")
-	w.Header().Set("Content-Encoding", "gzip")
-	s := jsonStream{gzip.NewWriter(w), http.NewResponseController(w)}
-	_ = s.control.Flush() // if this fails, the next send fails too
-	return s
-}
-
-// send writes one value and flushes it. It reports whether the browser is still reading.
-func (s jsonStream) send(v any) bool {
-	return json.NewEncoder(s).Encode(v) == nil && s.Flush() == nil && s.control.Flush() == nil
 }

@@ -2,7 +2,7 @@ package webui
 
 import (
 	"context"
-	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -83,25 +83,33 @@ func (f *feed) publish(o *overview.Overview) {
 	f.current, f.changed = o, make(chan struct{})
 }
 
-// serve streams the overview to one browser tab: all of it first, then the changes. ?app= and ?host= filter the events.
-func (f *feed) serve(w http.ResponseWriter, r *http.Request) {
+// liveUpdate is one value of the /live stream.
+type liveUpdate struct {
+	update
+	EventsRead bool `json:"events_read"` // an empty story means that nothing has happened
+}
+
+// stream sends the overview to one browser tab: all of it first, then the changes. ?app= and ?host= filter the events.
+func (f *feed) stream(ctx context.Context, query url.Values, send func(liveUpdate) bool) {
 	f.addViewers(1)
 	defer f.addViewers(-1)
-	out := newJSONStream(w)
-	defer out.Close()
 
-	sent := &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
+	sent, eventsRead := &pageState{write: f.write, app: query.Get("app"), host: query.Get("host")}, false
 	for {
 		f.mu.Lock()
 		current, changed := f.current, f.changed
 		f.mu.Unlock()
 		if current != nil {
-			if u, differs := sent.diff(current); differs && !out.send(u) {
+			u, differs := sent.diff(current)
+			if read := current.Story != nil; read != eventsRead {
+				eventsRead, differs = read, true
+			}
+			if differs && !send(liveUpdate{u, eventsRead}) {
 				return
 			}
 		}
 		select {
-		case <-r.Context().Done():
+		case <-ctx.Done():
 			return
 		case <-changed:
 		}

@@ -36,6 +36,7 @@ type Server struct {
 	auth     *browserAuthenticator
 	feed     *feed
 	routes   *http.ServeMux
+	streams  sync.WaitGroup // http.Server does not wait for the handlers of WebSockets
 }
 
 // New opens the port. It starts no goroutine, and does not ask the agent.
@@ -52,13 +53,24 @@ func New(cfg Config) (*Server, error) {
 	s.routes.HandleFunc("POST /session", s.auth.openSession)
 
 	proxy := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
-	streams := map[string]http.HandlerFunc{"GET /live": s.feed.serve, "GET /output": proxy.serveLogs}
-	for _, routes := range []map[string]http.HandlerFunc{streams, proxy.routes()} {
+	own := map[string]http.HandlerFunc{
+		"GET /live": s.counted(serveStream(s.feed.stream)), "GET /output": s.counted(serveStream(proxy.streamOutput)),
+		"GET /ping": proxy.servePing, "GET /rollback": proxy.serveRollback,
+	}
+	for _, routes := range []map[string]http.HandlerFunc{own, proxy.routes()} {
 		for pattern, handler := range routes {
 			s.routes.HandleFunc(pattern, s.auth.requireSession(handler))
 		}
 	}
 	return s, nil
+}
+
+func (s *Server) counted(stream http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.streams.Add(1)
+		defer s.streams.Done()
+		stream(w, r)
+	}
 }
 
 // URL returns the dashboard's address, with the one-time code that logs a browser in.
@@ -69,16 +81,17 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	srv := &http.Server{
 		Handler: s.auth.requireOwnOrigin(s.routes), ReadHeaderTimeout: 10 * time.Second,
-		BaseContext: func(net.Listener) context.Context { return ctx }, // so that streaming responses end when ctx does
+		BaseContext: func(net.Listener) context.Context { return ctx }, // so that streams and requests end when ctx does
 	}
 
 	var parts sync.WaitGroup
+	defer s.streams.Wait()
 	defer parts.Wait()
 	defer cancel()
 	parts.Go(func() { s.feed.run(ctx) })
 	parts.Go(func() {
 		<-ctx.Done()
-		grace, cancel := context.WithTimeout(context.Background(), time.Second) // give the streams time to end cleanly
+		grace, cancel := context.WithTimeout(context.Background(), time.Second) // give the requests time to end cleanly
 		defer cancel()
 		if srv.Shutdown(grace) != nil {
 			srv.Close()

@@ -2,12 +2,12 @@ package webui
 
 import (
 	"bufio"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"golang.org/x/net/websocket"
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/client"
@@ -81,6 +82,35 @@ func (s *session) do(route, body string, other http.Header) *http.Response {
 	return resp
 }
 
+// stream opens a WebSocket as a page does.
+func (s *session) stream(path string) *bufio.Reader {
+	config, err := websocket.NewConfig("ws"+strings.TrimPrefix(s.origin, "http")+path, s.origin)
+	if err != nil {
+		s.Fatal(err)
+	}
+	config.Header, config.Protocol = http.Header{"Cookie": s.header["Cookie"]}, s.header[headerKey]
+	socket, err := config.DialContext(s.Context())
+	if err != nil {
+		s.Fatal(err)
+	}
+	s.Cleanup(func() { socket.Close() })
+	text, err := gzip.NewReader(socket)
+	if err != nil {
+		s.Fatal(err)
+	}
+	return bufio.NewReader(text)
+}
+
+// asSocket returns the headers with which a page opens a WebSocket, with one of them replaced.
+func (s *session) asSocket(name string, values ...string) http.Header {
+	h := http.Header{
+		"Upgrade": {"websocket"}, "Connection": {"Upgrade"}, "Sec-Websocket-Version": {"13"}, "Sec-Websocket-Key": {"AAAAAAAAAAAAAAAAAAAAAA=="},
+		headerKey: nil, headerSocketKey: s.header[headerKey],
+	}
+	h[name] = values
+	return h
+}
+
 func TestGuardRefusesForeignRequests(t *testing.T) {
 	s := newSession(t, true)
 	const restart = "POST /v1/apps/web/restart"
@@ -96,6 +126,12 @@ func TestGuardRefusesForeignRequests(t *testing.T) {
 		{restart, "{}", http.Header{"Origin": nil}, 403},
 		{"GET /live", "", http.Header{"Origin": {"http://other.example"}}, 403},
 		{"GET /live", "", http.Header{"Cookie": nil}, 403},
+		{"GET /live", "", s.asSocket("Origin", "http://127.0.0.1:1"), 403},
+		{"GET /live", "", s.asSocket("Origin"), 403},
+		{"GET /live", "", s.asSocket("Cookie"), 403},
+		{"GET /live", "", s.asSocket(headerSocketKey), 403},
+		{"GET /output?target=web/0", "", s.asSocket(headerSocketKey, "WRONG"), 403},
+		{"GET /ping", "", http.Header{headerKey: nil}, 403},
 		{"GET /why?target=web", "", http.Header{headerKey: nil}, 403},
 		{"POST /session", `{"code":"` + s.code + `"}`, nil, 403},
 		{"POST /session", `{"code":""}`, nil, 403},
@@ -125,7 +161,7 @@ func TestReadOnlyDashboardRefusesChanges(t *testing.T) {
 			t.Errorf("%s: %s", path, resp.Status)
 		}
 	}
-	if line, err := bufio.NewReader(s.do("GET /live", "", nil).Body).ReadString('\n'); !strings.Contains(line, `"write":false,"summary"`) {
+	if line, err := s.stream("/live").ReadString('\n'); !strings.Contains(line, `"write":false,"summary"`) {
 		t.Errorf("%s, %v", line, err)
 	}
 }
@@ -152,7 +188,7 @@ func TestTheAgentIsAskedOnlyWhileAPageIsOpen(t *testing.T) {
 		}
 		open := func() context.CancelFunc {
 			ctx, cancel := context.WithCancel(t.Context())
-			go f.serve(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/live", nil))
+			go f.stream(ctx, nil, func(liveUpdate) bool { return true })
 			return cancel
 		}
 		for range 2 {

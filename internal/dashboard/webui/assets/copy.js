@@ -1,47 +1,11 @@
 // The panel of one copy: its state, its restarts, its output, and what led here.
-import { useEffect, useLayoutEffect, useRef, useState } from './lib/hooks.js';
-import { follow } from './server.js';
-import { Action, Address, Line, Time, bytes, cpu, html, useAnswer } from './parts.js';
+import { useLayoutEffect, useRef } from './lib/hooks.js';
+import { get } from './server.js';
+import { Action, Address, Icon, Line, Time, bytes, cpu, html, useAnswer } from './parts.js';
+import { Output } from './output.js';
 
-const maxLines = 500;
-
-function useVisible() {
-  const [visible, setVisible] = useState(!document.hidden);
-  useEffect(() => {
-    const update = () => setVisible(!document.hidden);
-    document.addEventListener('visibilitychange', update);
-    return () => document.removeEventListener('visibilitychange', update);
-  }, []);
-  return visible;
-}
-
-// Output follows a copy only in a visible tab: a browser has six connections for all tabs.
-function Output({ id }) {
-  const [lines, setLines] = useState([]);
-  const visible = useVisible();
-  useEffect(() => {
-    if (!visible) return undefined;
-    const stop = new AbortController();
-    const add = (more) => setLines((all) => [...all, ...more].slice(-maxLines));
-    setLines([]);
-    follow(`/output?${new URLSearchParams({ target: id })}`, stop.signal, (parts) => add(parts.flat()))
-      .catch((error) => stop.signal.aborted || add([{ text: error.message, error: true }]));
-    return () => stop.abort();
-  }, [id, visible]);
-
-  // The view follows new lines, unless the user has scrolled up.
-  const box = useRef();
-  const atEnd = useRef(true);
-  useLayoutEffect(() => { if (atEnd.current) box.current.scrollTop = box.current.scrollHeight; }, [lines]);
-  const scrolled = ({ target: t }) => { atEnd.current = t.scrollHeight - t.scrollTop - t.clientHeight < 20; };
-  return html`
-    <pre class="output" ref=${box} onScroll=${scrolled} role="group" aria-label="Output of ${id}" tabindex="0">
-      ${lines.map((line) => (line.error ? `[${line.text}]` : line.text)).join('\n') || html`<span class="quiet">It has written nothing yet.</span>`}
-    </pre>`;
-}
-
-function Restarts({ minutes }) {
-  if (!minutes) return html`<p class="quiet">None in the last hour.</p>`;
+function Restarts({ minutes, eventsRead }) {
+  if (!minutes) return html`<p class="quiet">${eventsRead ? 'None in the last hour.' : 'The events have not been read yet.'}</p>`;
   const most = Math.max(...minutes);
   const text = `${minutes.reduce((a, b) => a + b)} in the last hour, at most ${most} in a minute.`;
   return html`
@@ -58,14 +22,28 @@ function Why({ id, again }) {
   return html`<ol class="lines">${value.map((line) => html`<${Line} key=${line.id} line=${line} />`)}</ol>`;
 }
 
+async function prepareRollback(app) {
+  const action = await get(`/rollback?${new URLSearchParams({ app })}`);
+  if (!action) throw new Error(`${app} has no earlier version that proved good. "ganglion history ${app}" lists all versions.`);
+  return action;
+}
+
+// actions returns what the panel offers: a restart, a stop or a start, and a rollback. Each keeps
+// its place in the list, so that an open question stays when the state changes.
 function actions(app, copy) {
+  if (!app) return [];
   const path = `/v1/apps/${encodeURIComponent(app.name)}`;
+  const onApp = (label, question) => ({ label, question, path: `${path}/${label.toLowerCase()}` });
   const onCopy = (label) => ({ label, question: `${label} ${copy.id}?`, path: `${path}/${label.toLowerCase()}?copy=${copy.id.split('/')[1]}` });
-  return [
-    onCopy('Restart'),
-    onCopy(copy.mark === 'stopped' ? 'Start' : 'Stop'),
-    { label: 'Roll back', question: `Roll all of ${app.name} back to its last good version?`, path: `${path}/rollback` },
-  ];
+  const rollback = { label: 'Roll back', prepare: () => prepareRollback(app.name) };
+
+  // A copy of a stopped app starts only with the whole app, and a job is stopped only as a whole.
+  if (app.state === 'stopped') return [null, !app.awaits_data && onApp('Start', `Start all of ${app.name}?`), rollback];
+  if (app.kind === 'once' || app.kind === 'schedule') {
+    return [onApp('Restart', `Run the job ${app.name} now?`), onApp('Stop', `Stop the job ${app.name}? It does not run until it is started.`), rollback];
+  }
+  if (!copy?.host) return [null, null, rollback];
+  return copy.stopped ? [null, onCopy('Start'), rollback] : [onCopy('Restart'), onCopy('Stop'), rollback];
 }
 
 const Facts = ({ app, copy }) => html`
@@ -84,23 +62,49 @@ const Facts = ({ app, copy }) => html`
   </dl>
   ${copy.why && html`<p>${copy.why}</p>`}`;
 
-export function CopyPanel({ id, apps, write, close }) {
+// Panel is a dialog that stays open until its parent removes it. It calls close at most once.
+function Panel({ title, close, children }) {
   const dialog = useRef();
-  useLayoutEffect(() => dialog.current.showModal(), []);
-  const app = apps.find((a) => id.startsWith(`${a.name}/`));
-  const copy = app?.copies.find((c) => c.id === id);
-  const shut = () => dialog.current.close();
+  const closing = useRef(false);
+  const pressedOutside = useRef(false);
+  useLayoutEffect(() => {
+    const element = dialog.current;
+    element.showModal();
+    return () => { closing.current = true; element.close(); }; // closing it returns the focus
+  }, []);
+  const shut = (event) => {
+    event.preventDefault();
+    if (!closing.current) close();
+    closing.current = true;
+  };
+
+  // A drag between the panel and the backdrop ends with a click on the dialog too.
+  const pressed = (e) => { pressedOutside.current = e.target === dialog.current; };
+  const released = (e) => { pressedOutside.current &&= e.target === dialog.current; };
   return html`
-    <dialog ref=${dialog} aria-labelledby="copy-title" onClose=${close} onClick=${(e) => e.target === dialog.current && shut()}>
+    <dialog ref=${dialog} aria-labelledby="copy-title" onCancel=${shut} onClose=${shut}
+      onPointerDown=${pressed} onPointerUp=${released} onClick=${(e) => e.target === dialog.current && pressedOutside.current && shut(e)}>
       <div class="panel">
-        <div class="title"><h2 id="copy-title">${id}</h2><button onClick=${shut}>Close</button></div>
-        ${copy ? html`
-          <${Facts} app=${app} copy=${copy} />
-          <div class="advice">${write ? actions(app, copy).map((action, i) => html`<${Action} key=${i} action=${action} />`)
-    : html`<span class="quiet">To restart, stop or roll back here, start the dashboard with <code>ganglion ui --write</code></span>`}</div>
-          <h3>Output</h3><${Output} id=${id} />
-          <h3>Restarts</h3><${Restarts} minutes=${copy.restarts} />` : html`<p>This copy does not exist any longer.</p>`}
-        <h3>Why</h3><${Why} id=${id} again=${copy && [copy.state, copy.host, copy.since].join()} />
+        <div class="title"><h2 id="copy-title">${title}</h2><button onClick=${shut}>Close</button></div>
+        ${children}
       </div>
     </dialog>`;
+}
+
+// The panel of a copy that is gone still has its output, which says why a failed version was rolled back.
+export function CopyPanel({ id, apps, stale, eventsRead, write, close }) {
+  const app = apps.find((a) => id.startsWith(`${a.name}/`));
+  const copy = app?.copies.find((c) => c.id === id);
+  const offered = actions(app, copy);
+  const absent = stale ? 'The state of this copy is not known.' : app?.state === 'stopped' ? `${app.name} is stopped.` : 'This copy does not exist any longer.';
+  return html`
+    <${Panel} title=${id} close=${close}>
+      ${stale && html`<p role="status"><${Icon} level="warning" /> <b>Not live:</b> the copies are shown ${stale}.</p>`}
+      ${copy ? html`<${Facts} app=${app} copy=${copy} />` : html`<p>${absent}</p>`}
+      <div class="advice">${write ? offered.map((action, i) => html`<${Action} key=${i} action=${action} />`)
+    : html`<span class="quiet">To restart, stop, start or roll back here, start the dashboard with <code>ganglion ui --write</code></span>`}</div>
+      <${Output} key=${app?.created} id=${id} />
+      ${copy && html`<h3>Restarts</h3><${Restarts} minutes=${copy.restarts} eventsRead=${eventsRead} />`}
+      <h3>Why</h3><${Why} id=${id} again=${copy && [copy.state, copy.host, copy.since].join()} />
+    <//>`;
 }

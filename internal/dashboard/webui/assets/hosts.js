@@ -1,6 +1,6 @@
 // The cards of the hosts, and what their loss would do.
-import { useCallback, useMemo, useState } from './lib/hooks.js';
-import { Icon, html, memo, useAnswer, useFirst } from './parts.js';
+import { useCallback, useContext, useMemo, useState } from './lib/hooks.js';
+import { Icon, TroubleKeys, html, memo, useAnswer, useFirst } from './parts.js';
 
 const maxCopies = 12;
 
@@ -88,12 +88,15 @@ export const Hosts = memo(({ hosts, go }) => {
   const toggle = useCallback((name) => setClicked((all) => (all.includes(name) ? all.filter((other) => other !== name) : [...all, name])), []);
   const away = clicked.filter((name) => hosts.some((host) => host.name === name));
 
-  // The plan is made again when a copy has moved or a host has changed its state.
-  const layout = away.length && hosts.map((host) => [host.state, host.copies.map((copy) => copy.id)]).join(';');
+  // The plan is made again when a copy has moved, a host has changed its state, or a trouble such as a freeze has begun or ended.
+  const troubles = useContext(TroubleKeys);
+  const layout = away.length && troubles + hosts.map((host) => [host.state, host.copies.map((copy) => copy.id)]).join(';');
   const answer = useAnswer(away.length && `/whatif?${new URLSearchParams(away.map((name) => ['lose', name]))}`, layout);
   const fates = useMemo(() => byHost(answer.value?.fates), [answer]);
 
-  const found = hosts.filter((host) => [host.name, host.role, ...host.labels].some((word) => word.toLowerCase().includes(sought.trim().toLowerCase())));
+  const word = sought.trim().toLowerCase();
+  const matches = (host) => [host.name, host.role, ...host.labels, ...host.copies.map((copy) => copy.id)].some((name) => name.toLowerCase().includes(word));
+  const found = word ? hosts.filter(matches) : hosts;
   const [first, more] = useFirst(found, 24, 'hosts');
   const shown = [...first, ...hosts.filter((host) => !first.includes(host) && (fates.has(host.name) || away.includes(host.name)))];
   return html`
@@ -101,12 +104,12 @@ export const Hosts = memo(({ hosts, go }) => {
       <div class="title">
         <h2 id="hosts-title">Hosts <span>${hosts.length}</span></h2>
         <p class="legend">Charts show the last hour</p>
-        ${(hosts.length > 10 || sought) && html`<input type="search" aria-label="Find a host" placeholder="Find a host, role or label" onInput=${(e) => seek(e.target.value)} />`}
+        ${(hosts.length > 10 || sought) && html`<input type="search" aria-label="Find a host" placeholder="Name, role, label or copy" onInput=${(e) => seek(e.target.value)} />`}
       </div>
       <ul class="hosts">
         ${shown.map((host) => html`<${Host} key=${host.name} host=${host} away=${away.includes(host.name)} fates=${fates.get(host.name)} toggle=${toggle} go=${go} />`)}
       </ul>
-      ${!shown.length && sought && html`<p class="quiet">No host has such a name, role or label.</p>`}
+      ${!shown.length && sought && html`<p class="quiet">No host has such a name, role, label or copy.</p>`}
       ${more}
       ${away.length > 0 && html`<${WhatIf} answer=${answer} clear=${() => setClicked([])} />`}
     </section>`;

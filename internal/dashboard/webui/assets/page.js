@@ -1,29 +1,34 @@
 // The dashboard: it follows /live and draws its sections.
 import { render } from './lib/preact.js';
-import { useEffect, useMemo, useState } from './lib/hooks.js';
-import { Denied, follow, openSession } from './server.js';
-import { Icon, html } from './parts.js';
+import { useEffect, useLayoutEffect, useMemo, useState } from './lib/hooks.js';
+import { follow, openSession } from './server.js';
+import { Icon, TroubleKeys, html } from './parts.js';
 import { Troubles } from './troubles.js';
 import { Sections, apply, sectionNames } from './sections.js';
 import { Story } from './story.js';
 import { CopyPanel } from './copy.js';
 
-// useMesh follows the mesh, and connects again after a break.
+// useMesh follows the mesh. storyOf is the filter of the story that it has, if the events have been read.
 function useMesh(filter) {
   const [mesh, setMesh] = useState({});
-  useEffect(() => {
-    const stop = new AbortController();
-    const connect = async () => {
-      const error = await follow(`/live?${new URLSearchParams(filter)}`, stop.signal, (updates) => setMesh((m) => updates.reduce(apply, m))).catch((e) => e);
-      if (stop.signal.aborted) return;
-      if (error instanceof Denied) return setMesh({ denied: error.message });
-      setMesh((m) => ({ ...m, broken: true }));
-      setTimeout(connect, 2000);
-    };
-    connect();
-    return () => stop.abort();
-  }, [filter]);
+  useEffect(() => follow(
+    `/live?${new URLSearchParams(filter)}`,
+    (updates) => setMesh((m) => ({ ...updates.reduce(apply, m), broken: false, storyOf: updates.at(-1).events_read && filter })),
+    (denied) => setMesh((m) => (denied ? { denied } : { ...m, broken: true })),
+  ), [filter]);
   return mesh;
+}
+
+// useOpenCopy returns the copy whose panel is open, and a function that opens one. An open panel is an
+// entry of the browser's history, so Back closes it.
+function useOpenCopy() {
+  const [copy, setCopy] = useState(history.state?.copy);
+  useLayoutEffect(() => {
+    const moved = () => setCopy(history.state?.copy);
+    addEventListener('popstate', moved);
+    return () => removeEventListener('popstate', moved);
+  }, []);
+  return [copy, (id) => { history.pushState({ copy: id }, ''); setCopy(id); }];
 }
 
 // goTo moves the view and the keyboard to a section.
@@ -45,27 +50,36 @@ const Alert = ({ children }) => html`<p class="alert" role="alert"><${Icon} leve
 
 function Page({ refusal }) {
   const [filter, setFilter] = useState({});
-  const [copy, setCopy] = useState();
+  const [copy, openCopy] = useOpenCopy();
   const mesh = useMesh(filter);
-  const { summary, apps, story, write, broken, denied } = mesh;
-  const go = useMemo(() => ({ copy: setCopy, story: (about) => { setFilter(about); goTo('story'); } }), []);
+  const { summary, apps, hosts, story, storyOf, write, broken, denied } = mesh;
+  const go = useMemo(() => ({ copy: openCopy, story: (about) => { setFilter(about); goTo('story'); } }), []);
+
+  // Without the agent, all data is old. Without a leader, only the state of the copies is in doubt.
+  const offline = broken || summary?.troubles.some((t) => t.kind === 'agent-silent');
+  const stale = !offline && summary?.leaderless ? 'as the reachable hosts know them' : (offline || summary?.stale) && 'as last seen';
+  const read = hosts?.length > 0; // a mesh has at least one host
+
   useEffect(() => {
     const urgent = summary?.troubles.filter((t) => t.level !== 'notice').length;
-    document.title = `${broken ? '(not live) ' : urgent ? `(${urgent}) ` : ''}${summary ? `${summary.mesh} · ` : ''}ganglion`;
-  }, [summary, broken]);
+    document.title = `${offline ? '(not live) ' : urgent ? `(${urgent}) ` : ''}${summary?.mesh ? `${summary.mesh} · ` : ''}ganglion`;
+  }, [summary, offline]);
 
-  const stale = !broken && summary?.leaderless ? 'as the reachable hosts know them' : (broken || summary?.stale) && 'as last seen';
   return html`
-    <${Header} summary=${summary} sections=${sectionNames(mesh)} write=${write} />
+    <${Header} summary=${read && summary} sections=${sectionNames(mesh)} write=${write} />
     <main>
       ${denied && html`<${Alert}>Refused: ${refusal ?? denied}.<//>`}
       ${broken && html`<${Alert}>This page is not live: ganglion ui has ended. Start it again, and open the address that it prints.<//>`}
       ${!summary && !denied && !broken && html`<p class="quiet" role="status">Asking the agent…</p>`}
-      ${summary && html`
-        ${!broken && html`<${Troubles} summary=${summary} write=${write} go=${go} />`}
-        <${Sections} mesh=${mesh} stale=${stale} go=${go} />
-        <${Story} story=${story} filter=${filter} clear=${() => go.story({})} />
-        ${copy && html`<${CopyPanel} key=${copy} id=${copy} apps=${apps} write=${write} close=${() => setCopy()} />`}`}
+      ${summary && !broken && html`<${Troubles} summary=${summary} write=${write} go=${go} />`}
+      ${summary && !read && html`<p class="quiet">Nothing has been read from the agent yet.</p>`}
+      ${read && html`
+        <div class="sections ${offline ? 'stale' : stale ? 'leaderless' : ''}">
+          ${offline && !broken && html`<${Alert}>Not live: these sections show the last state that was read. The mesh may have changed since.<//>`}
+          <${TroubleKeys.Provider} value=${summary.troubles.map((t) => t.key).join()}><${Sections} mesh=${mesh} stale=${stale} go=${go} /><//>
+          <${Story} story=${storyOf === filter ? story : undefined} filter=${filter} clear=${() => go.story({})} />
+          ${copy && html`<${CopyPanel} key=${copy} id=${copy} apps=${apps} stale=${stale} eventsRead=${Boolean(storyOf)} write=${write} close=${() => history.back()} />`}
+        </div>`}
     </main>`;
 }
 

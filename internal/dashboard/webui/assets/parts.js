@@ -1,8 +1,8 @@
 // Small parts that several sections draw.
-import { Component, h } from './lib/preact.js';
+import { Component, createContext, h } from './lib/preact.js';
 import { useEffect, useRef, useState } from './lib/hooks.js';
 import htm from './lib/htm.js';
-import { get, post } from './server.js';
+import { get, post, retryAfter } from './server.js';
 
 // html builds elements, never markup: every value in it stays text.
 export const html = htm.bind(h);
@@ -12,6 +12,9 @@ export const memo = (draw) => class extends Component {
   shouldComponentUpdate(next) { return Object.keys({ ...next, ...this.props }).some((name) => next[name] !== this.props[name]); }
   render(props) { return h(draw, props); }
 };
+
+// TroubleKeys is a text that changes whenever a trouble begins or ends.
+export const TroubleKeys = createContext('');
 
 // Each level has its own shape and word, so colour is never the only sign.
 const icons = {
@@ -55,15 +58,21 @@ export function useFirst(items, first, noun) {
   return [items.slice(0, shown), more];
 }
 
-// useAnswer asks for a path, and again whenever it or `again` changes. The last answer stays
-// until the next one arrives.
+// useAnswer asks for a path, and again whenever it or `again` changes, or while the agent or the
+// leader is missing. The last answer stays until the next one arrives.
 export function useAnswer(path, again) {
   const [answer, setAnswer] = useState({});
   useEffect(() => {
     if (!path) return setAnswer({});
     const stop = new AbortController();
-    get(path, stop.signal).then((value) => setAnswer({ value }), (error) => stop.signal.aborted || setAnswer({ error: error.message }));
-    return () => stop.abort();
+    let retry;
+    const ask = () => get(path, stop.signal).then((value) => setAnswer({ value }), (error) => {
+      if (stop.signal.aborted) return;
+      setAnswer({ error: error.message });
+      if (error.transient) retry = setTimeout(ask, retryAfter);
+    });
+    ask();
+    return () => { stop.abort(); clearTimeout(retry); };
   }, [path, again]);
   return answer;
 }
@@ -79,28 +88,39 @@ const riskQuestion = ({ risks, parted }) => (risks
 // consentTo returns the keys with which a request accepts the risks of a refusal.
 const consentTo = ({ risks }) => (risks ? { accept: risks.map((r) => r.kind) } : { part_volumes: true });
 
-// Action is a button that asks its question before it changes the mesh.
+// Action is a button that asks its question before it changes the mesh. The question and its request
+// are fixed when the question opens. An action with `prepare` gets them from that function at the click.
+// Without an action, only a question that is already open is drawn.
 export function Action({ action }) {
-  const [{ asking, refusal, busy, said, failed }, set] = useState({});
+  const [{ asked, refusal, busy, said, failed }, set] = useState({});
   const button = useRef();
   const answered = useRef(false);
-  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking, refusal]);
+  useEffect(() => { if (asked || answered.current) button.current?.focus(); }, [asked, refusal]);
   const end = (state) => { answered.current = true; set(state); };
-  const refused = (error) => (error.risks || error.parted ? set({ asking, refusal: error }) : end({ said: error.message, failed: true }));
-  const run = () => {
-    set({ asking, refusal, busy: true });
-    post(action.path, refusal ? { ...action.body, ...consentTo(refusal) } : action.body).then((answer) => end({ said: outcome(answer) }), refused);
+  const fail = (error) => end({ said: error.message, failed: true });
+  const ask = () => {
+    if (!action.prepare) return set({ asked: action });
+    set({ busy: true });
+    return action.prepare().then((prepared) => set({ asked: prepared }), fail);
   };
-  if (asking) {
-    const question = refusal ? riskQuestion(refusal) : action.question;
+  const run = () => {
+    set({ asked, refusal, busy: true });
+    post(asked.path, refusal ? { ...asked.body, ...consentTo(refusal) } : asked.body)
+      .then((answer) => end({ said: outcome(answer) }), (error) => (error.risks || error.parted ? set({ asked, refusal: error }) : fail(error)));
+  };
+  const waiting = busy && html`<span class="quiet" role="status">Asking the agent…</span>`;
+  if (asked) {
+    const question = refusal ? riskQuestion(refusal) : asked.question;
     return html`<span class="action" role="group" aria-label=${question}>
       <strong>${question}</strong>
-      <button class="primary" disabled=${busy} onClick=${run}>Yes, ${action.label.toLowerCase()}</button>
+      <button class="primary" disabled=${busy} onClick=${run}>Yes, ${asked.label.toLowerCase()}</button>
       <button ref=${button} disabled=${busy} onClick=${() => end({})}>Cancel</button>
+      ${waiting}
     </span>`;
   }
-  return html`<span class="action">
-    <button ref=${button} onClick=${() => set({ asking: true })}>${action.label}</button>
+  return action && html`<span class="action">
+    <button ref=${button} onClick=${() => busy || ask()}>${action.label}</button>
+    ${waiting}
     ${said && html`<span role="status"><${Icon} level=${failed ? 'critical' : 'well'} /> ${said}</span>`}
   </span>`;
 }
