@@ -154,7 +154,7 @@ func TestGoExamplesInTheDocsRun(t *testing.T) {
 var (
 	links    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	headings = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	notWords = regexp.MustCompile(`[^a-z0-9 -]`)
+	notWords = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
 // TestRelativeLinksInTheDocsResolve checks that the target of every relative link exists.
