@@ -36,7 +36,7 @@ func addCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add [NAME=][USER@]HOST…", Short: "Install ganglion on machines through ssh, and make them hosts of the mesh", Long: addLong,
 		Example: `  ganglion add root@box1 root@box2 root@box3
-  ganglion add box4=admin@192.0.2.4 --package ganglion_0.5.0_arm64.deb`,
+  ganglion add box4=admin@192.0.2.4 --package ganglion_0.7.0_arm64.deb`,
 		Args: checkArgs(cobra.MinimumNArgs(1)),
 	}
 	cmd.Flags().StringArrayVar(&a.Packages, "package", nil, "a deb or rpm of ganglion; may be repeated (default: those in dist/)")
