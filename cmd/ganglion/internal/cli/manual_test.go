@@ -105,8 +105,8 @@ func (r *reader) prepare(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", "a key", "secret set s3-key")
 	}
 	if r.page == "README.md" || r.page == "guide.md" || r.page == "compose.md" {
-		for name, port := range map[string]string{"nginx": "80/tcp", "postgres:17": "5432/tcp"} {
-			config := image.Config{ExposedPorts: map[string]struct{}{port: {}}}
+		for name, port := range map[string]string{"nginx": "80/tcp", "nginx:stable": "80/tcp", "nginx:mainline": "80/tcp", "postgres:17": "5432/tcp"} {
+			config := image.Config{ExposedPorts: map[string]struct{}{port: {}}, Env: []string{"IMAGE=" + name}}
 			pushed(t, m, savedImage(t, native(config), "bin/sleep"), name, "")
 		}
 	}
@@ -141,7 +141,12 @@ func (r *reader) follow(block string) string {
 		return block
 	}
 
-	if withoutFigures(actual) == withoutFigures(body) {
+	// A line of only "…" stands for omitted lines.
+	var shown []string
+	for part := range strings.SplitSeq(body, "\n…\n") {
+		shown = append(shown, regexp.QuoteMeta(withoutFigures(part)))
+	}
+	if regexp.MustCompile("^" + strings.Join(shown, " .* ") + "$").MatchString(withoutFigures(actual)) {
 		return block
 	}
 	if !*updateGolden {
@@ -176,6 +181,10 @@ func (r *reader) typeCommand(command string) string {
 	for i := range words {
 		words[i] = strings.Trim(words[i], "'")
 	}
+	env := map[string]string{"NO_COLOR": "1", "GANGLION_ENGINE": "none"}
+	if name, value, ok := strings.Cut(words[0], "="); ok {
+		env[name], words = value, words[1:]
+	}
 	if words[0] != "ganglion" {
 		r.t.Fatalf("%q is no command of ganglion", command)
 	}
@@ -184,7 +193,7 @@ func (r *reader) typeCommand(command string) string {
 	c := &cli{
 		in: yesTyper{&screen}, out: &screen, errs: &screen, outIsTerminal: true, interactive: true, agent: r.mesh.Up()[0].Client,
 		env: func(name string) (string, bool) {
-			value, ok := map[string]string{"NO_COLOR": "1", "GANGLION_ENGINE": "none"}[name]
+			value, ok := env[name]
 			return value, ok
 		},
 	}
