@@ -15,7 +15,6 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/data/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
@@ -54,6 +53,7 @@ func TestDashboardIsTrueInAnIncident(t *testing.T) {
 	in.readLiveOutput()
 	in.stopAndStart()
 	in.rollBack()
+	in.openGoneCopy()
 	in.showDataAndTraffic()
 }
 
@@ -231,16 +231,21 @@ func (in *incident) rollBack() {
 	b.click("dialog", "Roll back")
 	b.await("dialog", "web has no earlier version that proved good.", "!Yes")
 	b.closePanel()
+}
 
-	// The copy that tries a version beside the old one is gone after the automatic rollback.
-	rig.Await(t, func() error {
-		return shows("status", string(status(t, in.h1, "web").State), []string{string(topology.AppSteady)})
+// openGoneCopy opens the panel of a copy that has been removed, as a failed copy is by a rollback.
+func (in *incident) openGoneCopy() {
+	b := in.b
+	in.h1.Must("scale", "svc", "2")
+	b.click("#apps", "svc/1")
+	b.await(".output", "line 651")
+	b.closePanel()
+	in.h1.Must("scale", "svc", "1")
+	rig.Await(in.t, func() error {
+		return shows("the apps", eval[string](b, "document.querySelector('#apps').innerHTML"), []string{"!svc/1"})
 	})
-	apply(in.h1, strings.Replace(app("web", 1, badScript, onH2), `on_failure = "hold"`, `strategy = "blue-green"`, 1), "--detach")
-	b.await("#troubles", "was rolled back")
-	b.click("#troubles", "Open web/")
-	b.await("dialog", "This copy does not exist any longer.", "db_url</b> is not set")
-	b.await(".output", "reading shop.conf")
+	eval[bool](b, "history.forward(), true")
+	b.await("dialog", "This copy does not exist any longer.", "line 651", "!Roll back")
 	b.picture("gone")
 	b.closePanel()
 }

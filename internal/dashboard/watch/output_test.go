@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
@@ -115,5 +118,30 @@ func TestFollowedOutputHasEachLineOnceAndSaysWhileItIsInterrupted(t *testing.T) 
 			agent.mu.Unlock()
 		}
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // the agent's streams end at their next tick
+	})
+}
+
+func TestOutputOfAFailedVersionIsReadAgainAfterALostAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		agent := &logAgent{agentLost: true, written: 2}
+		held := topology.AppStatus{App: "web", Version: "v2", State: topology.AppHeld, Rollout: topology.Rollout{Reason: "it exits"}}
+		w := &watcher{
+			client:      client.New(hidden.With(client.Config{}, wire.New("http://agent", agent, "here"))),
+			readOutputs: make(chan struct{}),
+		}
+		w.latestInput.Apps = []topology.AppStatus{held}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go w.followFailedVersionLogs(ctx)
+
+		w.readOutputs <- struct{}{}
+		synctest.Wait()
+		agent.agentLost = false
+		w.readOutputs <- struct{}{}
+		synctest.Wait()
+		failure, _ := troubles.FailureOf(held)
+		if got := w.input().Outputs[failure]; !slices.Equal(got, []string{"1", "2"}) {
+			t.Errorf("the output is %q", got)
+		}
 	})
 }

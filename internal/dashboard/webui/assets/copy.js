@@ -31,7 +31,7 @@ async function prepareRollback(app) {
 // actions returns what the panel offers: a restart, a stop or a start, and a rollback. Each keeps
 // its place in the list, so that an open question stays when the state changes.
 function actions(app, copy) {
-  if (!app) return [];
+  if (!app) return [null, null, null];
   const path = `/v1/apps/${encodeURIComponent(app.name)}`;
   const onApp = (label, question) => ({ label, question, path: `${path}/${label.toLowerCase()}` });
   const onCopy = (label) => ({ label, question: `${label} ${copy.id}?`, path: `${path}/${label.toLowerCase()}?copy=${copy.id.split('/')[1]}` });
@@ -42,7 +42,8 @@ function actions(app, copy) {
   if (app.kind === 'once' || app.kind === 'schedule') {
     return [onApp('Restart', `Run the job ${app.name} now?`), onApp('Stop', `Stop the job ${app.name}? It does not run until it is started.`), rollback];
   }
-  if (!copy?.host) return [null, null, rollback];
+  if (!copy) return [null, null, null]; // it has probably failed, and its app is already rolled back
+  if (!copy.host) return [null, null, rollback];
   return copy.stopped ? [null, onCopy('Start'), rollback] : [onCopy('Restart'), onCopy('Stop'), rollback];
 }
 

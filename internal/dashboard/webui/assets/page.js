@@ -11,7 +11,7 @@ import { CopyPanel } from './copy.js';
 // useMesh follows the mesh. storyOf is the filter of the story that it has, if the events have been read.
 function useMesh(filter) {
   const [mesh, setMesh] = useState({});
-  useEffect(() => follow(
+  useLayoutEffect(() => follow( // useEffect would wait for a frame
     `/live?${new URLSearchParams(filter)}`,
     (updates) => setMesh((m) => ({ ...updates.reduce(apply, m), broken: false, storyOf: updates.at(-1).events_read && filter })),
     (denied) => setMesh((m) => (denied ? { denied } : { ...m, broken: true })),
