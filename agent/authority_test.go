@@ -141,6 +141,7 @@ var endpoints = []struct {
 	{"POST /v1/backup-targets/{name}/init", "/v1/backup-targets/none/init", nil, anyMember},
 	{"DELETE /v1/ingress", "/v1/ingress", nil, anyMember},
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
+	{"GET /v1/reflexes/hosts", "", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},
 	{"GET /v1/local/reflexes/vars", "", nil, anyMember},
 	{"POST /v1/reflexes/try", "", api.TrialRequest{Senses: []intent.Sense{{}}}, anyMember},

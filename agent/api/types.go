@@ -183,6 +183,9 @@ type Host struct {
 	// Reflexes lists the self-healing rules on this host that need an operator's attention.
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"`
 
+	// BrokenPaths lists the network paths to this host that fail, or that other hosts avoid. Only a leader knows them.
+	BrokenPaths []BrokenPaths `json:"broken_paths,omitempty"`
+
 	// Cordon is set while the host has taken itself out of service.
 	Cordon *Cordon `json:"cordon,omitempty"`
 	// Disk is why the host's disk refuses writes. DiskFull is set if freeing space would fix that.

@@ -51,7 +51,7 @@ func (ctl *Control) describeHosts(caller rights.Caller, st *state.State, withDat
 	}
 
 	all := ctl.pool.Members()
-	members, closed := mesh.ByName(all), ctl.leader.ClosedPorts(all, now)
+	members, closed, broken := mesh.ByName(all), ctl.leader.ClosedPorts(all, now), ctl.leader.BrokenPaths(all, now)
 	// The reports on copies matter only while hosts take turns, and most of the observations are about them.
 	obs := ctl.leader.ObservationsOfApps(st, func(string) bool { return false })
 	if st.Maintenance().Active() || planner.AreHostSettingsRollingOut(st, obs) {
@@ -66,6 +66,7 @@ func (ctl *Control) describeHosts(caller rights.Caller, st *state.State, withDat
 		line := ctl.describeHost(st, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if line.Status != statusJoining {
 			line.Notes = append(mesh.WarningsFromTexts(troubles.HostNetwork, closed[h.Name]...), line.Notes...)
+			line.BrokenPaths = broken[h.Name]
 		}
 		line.Notes = append(ctl.releaseNotes(st, h.Name, obs), line.Notes...)
 		if line.Cordon != nil {

@@ -54,6 +54,7 @@ var (
 	TryLocalReflexes    = newOp(rights.AsAgent, (*Control).tryLocalReflexes)
 	DeleteReflex        = newOp(rights.WriteMesh, (*Control).deleteReflex)
 	DeleteSense         = newOp(rights.WriteMesh, (*Control).deleteSense)
+	ListReflexesOfHosts = newOp(rights.ReadAny, (*Control).listReflexesOfHosts)
 	ListLocalReflexes   = newOp(rights.ReadAny, (*Control).listLocalReflexes)
 	ListReflexVariables = newOp(rights.ReadMesh, (*Control).listReflexVariables)
 	MuteReflexes        = newOp(rights.AtSocket, (*Control).muteReflexes)

@@ -54,6 +54,7 @@ func (s *Server) addAppRoutes() {
 	s.HandleFunc("GET /v1/endpoints/{app}", s.atLeader(control.ListEndpoints.Bind(endpointsQuery)))
 
 	s.HandleFunc("GET /v1/reflexes", s.atLeader(control.ListReflexes.Bind(noInput)))
+	s.HandleFunc("GET /v1/reflexes/hosts", s.onThisHost(control.ListReflexesOfHosts.Bind(queryText("name"))))
 	s.HandleFunc("POST /v1/reflexes/try", s.atLeader(control.TryReflexes.Bind(jsonBody)))
 	s.HandleFunc("POST /v1/local/reflexes/try", s.onThisHost(control.TryLocalReflexes.Bind(agentBody)))
 	s.HandleFunc("DELETE /v1/reflexes/{name}", s.atLeader(control.DeleteReflex.Bind(pathName)))
