@@ -25,6 +25,9 @@ type Input struct {
 	Outputs map[troubles.Failure][]string // the last lines of output
 	Risks   *Risks                        // nil: not known yet
 	History *History
+
+	Rules   []api.Reflex // nil: not read yet
+	RuleLog *RuleLog     // may be nil
 }
 
 // healthInput returns the part of the input that package troubles needs to find troubles.
@@ -60,6 +63,10 @@ type Overview struct {
 	Apps  []App  // the unwell ones first, then by name
 	Hosts []Host // the unwell ones first, then by name
 	Story EventLog
+
+	Map      MeshMap
+	Rules    []Rule    // those that need attention first, then those that have acted
+	Projects []Project // those with a failed release first, then by name
 }
 
 // Summary is the part of an Overview that answers whether all is well.
@@ -86,6 +93,7 @@ func Build(in Input, now time.Time) Overview {
 			Stale: in.Fault != nil, Leaderless: in.leaderlessDetails() != nil,
 		},
 		Apps: buildApps(in, v, now), Hosts: buildHosts(in, v, now), Story: in.History.sortedEventLines(),
+		Map: buildMap(in), Rules: buildRules(in), Projects: buildProjects(in),
 	}
 	if in.isHealthyAndStable(v) && in.Risks.StillValidFor(in) {
 		o.Headline += " " + in.Risks.sentence()

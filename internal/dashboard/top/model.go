@@ -14,6 +14,7 @@ import (
 type agentRequests interface {
 	showLogs(p *pager, target string)
 	showCausingEvents(p *pager, target string)
+	showRuleStates(p *pager, rule string)
 	closePager()
 	runAction(troubles.Action)
 }
@@ -120,6 +121,9 @@ func (m *model) handleKeyOnRow(r row, key string) {
 		m.moveTo(slices.IndexFunc(m.rows, func(next row) bool { return next.section > r.section }))
 	case key == "enter" && r.details != nil:
 		m.pager = &pager{title: r.title, lines: r.details}
+		if r.rule != "" {
+			m.agent.showRuleStates(m.pager, r.rule)
+		}
 	case key == "enter":
 		if m.openApp == r.app() {
 			m.openApp = ""
@@ -149,9 +153,9 @@ func (m *model) handleKeyOnRow(r row, key string) {
 }
 
 var help = []string{
-	"up, down, j, k   select a trouble, an app or a host; also PgUp, PgDn, Home, End",
+	"up, down, j, k   select a trouble, app, host or reflex; also PgUp, PgDn, Home, End",
 	"tab              go to the next section",
-	"enter            list the copies of an app; show all of a trouble, copy or host",
+	"enter            list the copies of an app; show all of any other row",
 	"l                follow the output of an app or a copy",
 	"w                show the events that led to the present state",
 	"e                show the recent events of an app or a host",

@@ -24,6 +24,7 @@ type recorder struct{ acts []string }
 
 func (*recorder) showLogs(*pager, string)          {}
 func (*recorder) showCausingEvents(*pager, string) {}
+func (*recorder) showRuleStates(*pager, string)    {}
 func (*recorder) closePager()                      {}
 func (r *recorder) runAction(a troubles.Action)    { r.acts = append(r.acts, a.Path) }
 
@@ -35,6 +36,7 @@ func meshOf(text string, count int, apps ...string) overview.Overview {
 	for _, name := range apps {
 		o.Apps = append(o.Apps, overview.App{Name: name, Why: text, Copies: []overview.Copy{{ID: name + "/0", Why: text}}})
 		o.Hosts = append(o.Hosts, overview.Host{Name: "host-" + name, Labels: []string{text}})
+		o.Rules = append(o.Rules, overview.Rule{Name: name + "/rule", When: text, Outcomes: []overview.RuleLine{{Text: text, Detail: text}}})
 	}
 	return o
 }

@@ -17,6 +17,7 @@ const (
 	sectionTroubles = iota
 	sectionApps
 	sectionHosts
+	sectionRules
 	sectionEvents
 	sectionCount
 )
@@ -31,6 +32,7 @@ type row struct {
 
 	target  string // the app or the copy that it is about
 	host    string
+	rule    string
 	action  *troubles.Action
 	title   string   // title of the details page
 	details []string // lines of the details page; nil for an app's row
@@ -76,6 +78,9 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 
 	for _, h := range o.Hosts {
 		rows = append(rows, hostRow(h))
+	}
+	for _, r := range o.Rules {
+		rows = append(rows, ruleRow(r))
 	}
 	return rows
 }
@@ -206,11 +211,14 @@ func sparkline(values []int) string {
 func formatEventLines(lines []overview.EventSummary) []string {
 	texts := make([]string, len(lines))
 	for i, l := range lines {
-		layout := time.TimeOnly
-		if time.Since(l.Time) > 12*time.Hour {
-			layout = time.DateTime
-		}
-		texts[i] = l.Time.Local().Format(layout) + "  " + l.Text
+		texts[i] = formatTime(l.Time) + "  " + l.Text
 	}
 	return texts
+}
+
+func formatTime(t time.Time) string {
+	if time.Since(t) > 12*time.Hour {
+		return t.Local().Format(time.DateTime)
+	}
+	return t.Local().Format(time.TimeOnly)
 }

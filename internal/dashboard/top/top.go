@@ -81,6 +81,16 @@ func (a *agent) showCausingEvents(p *pager, target string) {
 	})
 }
 
+func (a *agent) showRuleStates(p *pager, rule string) {
+	a.streamToPager(p, func(ctx context.Context, send func(...string)) error {
+		states, err := watch.RuleStates(ctx, a.client, rule)
+		if err == nil {
+			send(formatRuleStates(states)...)
+		}
+		return err
+	})
+}
+
 func (a *agent) runAction(action troubles.Action) {
 	a.calls.Go(func() {
 		result := actionResult(action.Label + ": the mesh has accepted it.")

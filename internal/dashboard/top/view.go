@@ -90,7 +90,7 @@ func (m *model) overviewLines() []line {
 
 	blocks := [sectionCount]block{
 		m.renderTroublesSection(), m.renderTableSection(sectionApps, appColumns),
-		m.renderTableSection(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}},
+		m.renderTableSection(sectionHosts, hostColumns), m.renderRulesSection(), {head: []line{{text: "  EVENTS", style: bold}}},
 	}
 	for _, text := range formatEventLines(o.Story.Last(m.height, "", "")) {
 		blocks[sectionEvents].lines = append(blocks[sectionEvents].lines, line{text: "  " + text})
@@ -113,7 +113,7 @@ func (m *model) overviewLines() []line {
 func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [sectionCount]int) {
 	for before := 0; before != freeLines; {
 		before = freeLines
-		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionEvents, sectionTroubles, sectionApps} {
+		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionRules, sectionEvents, sectionTroubles, sectionApps} {
 			if freeLines > 0 && heights[i] < len(blocks[i].lines) {
 				heights[i], freeLines = heights[i]+1, freeLines-1
 			}

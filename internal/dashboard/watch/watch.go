@@ -20,17 +20,24 @@ const buildEvery = 100 * time.Millisecond
 // show runs on the calling goroutine; overviews that arise while it blocks are merged into one.
 func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview)) {
 	w := &watcher{
-		client: mesh, latestInput: overview.Input{History: overview.NewHistory()},
+		client: mesh, latestInput: overview.Input{History: overview.NewHistory(), RuleLog: overview.NewRuleLog()},
 		changed: make(chan struct{}, 1), stale: make(chan struct{}, 1),
-		readRisks: make(chan struct{}, 1), readOutputs: make(chan struct{}, 1),
+		readRisks: make(chan struct{}, 1), readOutputs: make(chan struct{}, 1), readRules: make(chan struct{}, 1),
 	}
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { w.followState(ctx) })
+	followsRuleEvents := false
 	for first := true; awaitSignal(ctx, w.changed); first = false {
-		show(w.build())
+		o := w.build()
+		show(o)
+		wakeup.Send(w.readRules)
+		if !followsRuleEvents && len(o.Rules) > 0 && o.Story.HasRuleEvents() {
+			followsRuleEvents = true
+			parts.Go(func() { w.followRuleEvents(ctx) })
+		}
 		if first { // the replay of events must not delay the first overview
-			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followSinglePointsOfFailure} {
+			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followSinglePointsOfFailure, w.followRules} {
 				parts.Go(func() { part(ctx) })
 			}
 		}
@@ -50,6 +57,7 @@ type watcher struct {
 	stale       chan struct{} // signalled when an event shows that the hosts or the mesh must be read again
 	readRisks   chan struct{} // wakes followSinglePointsOfFailure after each read of the state
 	readOutputs chan struct{} // wakes followFailedVersionLogs after each read of the state
+	readRules   chan struct{} // wakes followRules after each overview
 }
 
 func (w *watcher) update(change func(in *overview.Input)) {
@@ -59,7 +67,8 @@ func (w *watcher) update(change func(in *overview.Input)) {
 	wakeup.Send(w.changed)
 }
 
-// input returns a shallow copy of the current input. Callers must not touch its History, which is shared and needs w.mu.
+// input returns a shallow copy of the current input. Callers must not touch its History and RuleLog, which are shared and
+// need w.mu.
 func (w *watcher) input() overview.Input {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -71,6 +80,7 @@ func (w *watcher) build() overview.Overview {
 	defer w.mu.Unlock()
 	now := time.Now()
 	w.latestInput.History.Forget(now)
+	w.latestInput.RuleLog.Forget(now)
 	return overview.Build(w.latestInput, now)
 }
 

@@ -17,6 +17,10 @@ type update struct {
 	Apps    *listDelta[overview.App]          `json:"apps,omitempty"`
 	Hosts   *listDelta[overview.Host]         `json:"hosts,omitempty"`
 	Story   *listDelta[overview.EventSummary] `json:"story,omitempty"`
+
+	Map      *overview.MeshMap            `json:"map,omitempty"`
+	Rules    *listDelta[overview.Rule]    `json:"rules,omitempty"`
+	Projects *listDelta[overview.Project] `json:"projects,omitempty"`
 }
 
 // listDelta is the change of a list. The dashboard redraws only the changed items.
@@ -34,6 +38,10 @@ type pageState struct {
 	apps    listChangeTracker[overview.App]
 	hosts   listChangeTracker[overview.Host]
 	story   listChangeTracker[overview.EventSummary]
+
+	meshMap  overview.MeshMap
+	rules    listChangeTracker[overview.Rule]
+	projects listChangeTracker[overview.Project]
 }
 
 // diff returns how o differs from what was last sent, and whether it differs at all. It records o as sent.
@@ -43,6 +51,12 @@ func (p *pageState) diff(o *overview.Overview) (u update, changed bool) {
 		Apps:  p.apps.diff(o.Apps, func(a overview.App) string { return a.Name }),
 		Hosts: p.hosts.diff(o.Hosts, func(h overview.Host) string { return h.Name }),
 		Story: p.story.diff(o.Story.Last(maxEventsSent, p.app, p.host), func(l overview.EventSummary) string { return l.ID }),
+
+		Rules:    p.rules.diff(o.Rules, func(r overview.Rule) string { return r.Name }),
+		Projects: p.projects.diff(o.Projects, func(p overview.Project) string { return p.Name }),
+	}
+	if !reflect.DeepEqual(p.meshMap, o.Map) {
+		p.meshMap, u.Map = o.Map, &o.Map
 	}
 	if !reflect.DeepEqual(p.summary, o.Summary) {
 		p.summary, u.Summary = o.Summary, &o.Summary

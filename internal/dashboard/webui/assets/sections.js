@@ -1,5 +1,7 @@
 // The sections below the troubles, and how an update changes their data.
+import { useEffect, useState } from './lib/hooks.js';
 import { html } from './parts.js';
+import { MeshMap } from './map.js';
 import { Apps } from './apps.js';
 import { Hosts } from './hosts.js';
 
@@ -16,11 +18,26 @@ export const apply = (mesh, update) => ({
   apps: merge(mesh.apps, update.apps, 'name'),
   hosts: merge(mesh.hosts, update.hosts, 'name'),
   story: merge(mesh.story, update.story, 'id'),
+  map: update.map ?? mesh.map,
+  rules: merge(mesh.rules, update.rules, 'name'),
+  projects: merge(mesh.projects, update.projects, 'name'),
 });
 
 // sectionNames returns the sections that the header links to. A section's id is its name in lower case.
-export const sectionNames = () => ['Apps', 'Hosts'];
+export const sectionNames = ({ rules, projects }) => ['Mesh', rules?.length && 'Reflexes', projects?.length && 'Releases', 'Apps', 'Hosts'].filter(Boolean);
+
+// Later draws the section of a module that is loaded only when the mesh has something for it.
+function Later({ module, ...props }) {
+  const [{ Section }, setLoaded] = useState({});
+  useEffect(() => { import(module).then((loaded) => setLoaded({ Section: loaded.Section })); }, [module]);
+  return Section && html`<${Section} ...${props} />`;
+}
 
 export const Sections = ({ mesh, stale, go }) => html`
+  <div class="views">
+    <${MeshMap} map=${mesh.map} />
+    ${mesh.rules?.length > 0 && html`<${Later} key="rules" module="./rules.js" rules=${mesh.rules} hosts=${mesh.hosts.length} />`}
+    ${mesh.projects?.length > 0 && html`<${Later} key="releases" module="./releases.js" projects=${mesh.projects} write=${mesh.write} />`}
+  </div>
   <${Apps} apps=${mesh.apps} stale=${stale} go=${go} />
   <${Hosts} hosts=${mesh.hosts} go=${go} />`;

@@ -1,0 +1,56 @@
+package watch
+
+import (
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+)
+
+// followRules reads the declared rules whenever the mesh has another revision, but at most once in a pollInterval.
+func (w *watcher) followRules(ctx context.Context) {
+	var revision uint64
+	for known := false; awaitSignal(ctx, w.readRules); {
+		in := w.input()
+		if in.Fault != nil || known && in.Mesh.Revision == revision {
+			continue
+		}
+
+		reading, cancel := context.WithTimeout(ctx, readTimeout)
+		rules, err := w.client.Reflexes(reading)
+		cancel()
+		if revision, known = in.Mesh.Revision, err == nil; known && len(rules)+len(in.Rules) > 0 {
+			w.update(func(in *overview.Input) { in.Rules = rules })
+		}
+		sleep.For(ctx, pollInterval(in))
+	}
+}
+
+// followRuleEvents streams the events of rules into the RuleLog, which needs their data and not only their sentences. It
+// starts only when the Story has such an event, so quiet rules cost nothing.
+func (w *watcher) followRuleEvents(ctx context.Context) {
+	var retry sleep.Backoff
+	for {
+		for e, err := range w.client.Events(ctx, client.EventOptions{Follow: true, Since: overview.Past, Filter: "reflex.>"}) {
+			if err == nil { // followState reports an agent that does not answer
+				retry.Reset()
+				w.update(func(in *overview.Input) { in.RuleLog.Add(e.Event) })
+			}
+		}
+		if !retry.Wait(ctx) {
+			return
+		}
+	}
+}
+
+// RuleStates asks all hosts for the present state of one rule.
+func RuleStates(ctx context.Context, mesh *client.Client, rule string) (overview.RuleStates, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	answer, err := mesh.ReflexesOfHosts(ctx, rule)
+	if err != nil {
+		return overview.RuleStates{}, err
+	}
+	return overview.DescribeRuleStates(rule, answer), nil
+}
