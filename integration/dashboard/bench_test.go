@@ -55,15 +55,25 @@ func firstPaint(page *browser, url string) float64 {
 	})`)
 }
 
+const (
+	leakRule = "reflex \"leak\" {\nwhen = \"app.mem_bytes > 2GiB\"\nact = [restart()]\n}"
+	// The rule "greet" acts, so the dashboard also follows the events of rules.
+	hostRules = "reflex \"short\" {\nwhen = \"host.memory.available_ratio < 0.001\"\nact = [emit(\"short\")]\n}\n" +
+		"reflex \"greet\" {\nwhen = \"host.name == 'h2'\"\nact = [emit(\"greet\")]\n}\n"
+)
+
 // BenchmarkPageOfFiftyHosts measures the first paint and the traffic of the dashboard, and the CPU time that
-// it costs its agent, in a mesh of 50 real agents with 200 apps. That agent is also the leader.
+// it costs its agent, in a mesh of 50 real agents with 200 apps, 10 projects and 12 rules. That agent is also the leader.
 func BenchmarkPageOfFiftyHosts(b *testing.B) {
 	r := newMesh(b, 50)
-	var apps strings.Builder
-	for i := range 200 {
-		apps.WriteString(app(fmt.Sprint("app-", i), 1+i%2, goodScript, ""))
+	for project := range 10 {
+		var apps strings.Builder
+		for i := range 20 {
+			apps.WriteString(app(fmt.Sprint("app-", 20*project+i), 1+i%2, goodScript, map[int]string{0: leakRule}[i]))
+		}
+		apply(r.Hosts[0], apps.String(), "--set", fmt.Sprint("project-", project))
 	}
-	apply(r.Hosts[0], apps.String())
+	apply(r.Hosts[0], hostRules)
 	h, page := r.Leader(), newBrowser(b)
 	share := func() float64 {
 		const settle, window = 10 * time.Second, time.Minute
@@ -78,6 +88,8 @@ func BenchmarkPageOfFiftyHosts(b *testing.B) {
 	report(b, "first-paint-s", firstPaint(page, u.url), 1)
 	first, later := share(), share() // the first minute includes the plans for the loss of each host
 	page.await("#troubles", "All 200 apps are well. Any one host may be lost.")
+	page.await("#reflexes", "acted on h2")
+	page.await("#releases", "release 1 done")
 	page.leave()
 	closed := share()
 	b.ReportMetric(idle, "idle-cpu-%")
@@ -91,6 +103,7 @@ func BenchmarkPageFirstPaint(b *testing.B) {
 	page := newBrowser(b)
 	for _, hosts := range []int{50, 500} {
 		agent := newSimulation(b, hosts, 4*hosts)
+		agent.addRulesAndProjects()
 		var took []float64
 		for range 5 {
 			u := startUI(b, at(agent.socket))

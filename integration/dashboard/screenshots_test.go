@@ -48,21 +48,40 @@ func TestScreenshotsOfTheDashboardAreGenerated(t *testing.T) {
 	if out, err := h1.Run("sh", "-c", setPassword, h1.Binary, h1.Socket(), restictest.Password); err != nil {
 		t.Fatal(err, out)
 	}
+	shop := func(count int, script string) string { return app("shop", count, script, routed) }
+	// The copy on h2 takes too much memory once.
+	const leaky = `[ $GANGLION_HOST = h2 ] && mkdir $STATE_DIR/leaked && exec /usr/bin/python3 -c "x = b'x' * 90000000; __import__('time').sleep(9999)"; ` +
+		"while :; do head -c 1000000 /dev/urandom | sha256sum; sleep 1; done"
+	const leak = "reflex \"leak\" {\nwhen = \"app.mem_bytes > 64MiB\"\nfor = \"10s\"\nact = [restart()]\n}"
 	apply(h1, fmt.Sprintf("backup_target \"offsite\" {\nrepository = %q\npassword = \"restic-password\"\n}\n", repository)+
-		app("shop", 3, serve, routed)+app("search", 4, serve, http)+app("db", 1, "seq 500000 >$STATE_DIR/rows; "+goodScript, backedUp)+
-		app("mailer", 2, "while :; do head -c 1000000 /dev/urandom | sha256sum; sleep 1; done", ""))
+		app("search", 4, serve, http)+app("db", 1, "seq 500000 >$STATE_DIR/rows; "+goodScript, backedUp)+
+		app("mailer", 3, leaky, leak))
+	apply(h1, shop(3, serve), "--set", "store", "--note", "4f1c2aa Show the stock of each item")
 	time.Sleep(*history)
 	h1.Must("backup", "now", "db")
-	apply(h1, app("shop", 3, "echo shop 2.4.0 is starting; echo reading shop.toml; echo 'Error: DATABASE_URL is not set' >&2; exit 1", routed), "--detach")
+	apply(h1, shop(3, "echo reading shop.toml; echo 'Error: DATABASE_URL is not set' >&2; exit 1"),
+		"--set", "store", "--note", "9be07d3 Read the settings from a file", "--detach")
 
 	b := newBrowser(t)
-	run(b, chromedp.EmulateViewport(1180, 930))
 	b.open(startUI(t, at(h1.Socket()), "--write").url)
 	b.await("#troubles", "is held", "reading shop.toml")
 	b.await("#apps", " %")
-	shoot := func(name string) {
+	b.await("#reflexes", "acted on h2")
+	r.Hosts[1].CutFrom(r.Hosts[2:])
+	b.await("#mesh", "The path between h2 and h3 is cut.")
+	b.click("#releases", "store")
+	b.await("#releases", "Release 2 broke the app shop.", "Return to 1")
+
+	// shoot draws the page from the top of one element to the bottom of another.
+	shoot := func(name, from, to string) {
 		b.scheme(name)
-		eval[bool](b, "scrollTo(0, 0), document.activeElement.blur(), true")
+		run(b, chromedp.EmulateViewport(1180, 930))
+		edge := func(selector, side string) int64 {
+			return eval[int64](b, fmt.Sprintf("Math.round(scrollY + document.querySelector(%q).getBoundingClientRect().%s)", selector, side))
+		}
+		top := max(edge(from, "top")-20, 0)
+		run(b, chromedp.EmulateViewport(1180, edge(to, "bottom")+20-top))
+		eval[bool](b, fmt.Sprintf("scrollTo(0, %d), document.activeElement.blur(), true", top))
 		picture := paletted(t, run(b, chromedp.CaptureScreenshot()))
 		if len(picture) > maxPicture {
 			t.Errorf("the %s picture has %d bytes, want at most %d", name, len(picture), maxPicture)
@@ -71,15 +90,17 @@ func TestScreenshotsOfTheDashboardAreGenerated(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	shoot("light")
-	b.click("#troubles", "Roll back")
-	b.click("#troubles", "Yes")
+	shoot("light", "header", ".views")
+
+	r.Hosts[1].Rejoin()
+	b.click("#releases", "Return to 1")
+	b.click("#releases", "Yes")
 	b.await("#troubles", "All 4 apps are well. Losing")
-	apply(h1, app("shop", 4, serve, routed))
+	apply(h1, shop(4, serve), "--set", "store")
 	h1.Must("backup", "now", "db")
 	b.click("#hosts", status(t, h1, "db").Copies[0].Host+": What if")
 	b.await(".whatif", "would move")
-	shoot("dark")
+	shoot("dark", "#apps", "#hosts")
 }
 
 // paletted returns a PNG with its 256 most frequent colours, at a third of the size.

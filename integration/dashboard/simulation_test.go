@@ -31,6 +31,7 @@ type simulation struct {
 	mu      sync.Mutex
 	hosts   []api.Host
 	apps    []topology.AppStatus
+	rules   []api.Reflex
 	writes  []string
 	version int
 	served  uint64 // requests to app-0; each reading adds some
@@ -84,6 +85,35 @@ func (s *simulation) lose(host int) {
 			}
 		}
 	}
+	s.announceChange()
+}
+
+// addRulesAndProjects puts the hosts into three zones, and each ten apps into a project with a rule. Call it before a page
+// is opened.
+func (s *simulation) addRulesAndProjects() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, h := range s.hosts {
+		h.Labels["zone"] = []string{"berlin", "dublin", "paris"}[i%3]
+	}
+	for i := range s.apps {
+		st := &s.apps[i]
+		st.Set, st.Release = fmt.Sprint("project-", i/10), topology.Release{Number: 2, Note: hostile, Outcome: topology.ReleaseDone}
+		if i%10 == 0 {
+			s.rules = append(s.rules, api.Reflex{Name: "leak", App: st.App, When: "app.mem_bytes > 2GiB", Act: []string{"restart()"}})
+		}
+	}
+}
+
+// cut breaks the path between two hosts.
+func (s *simulation) cut(from, to int, fault api.PathFault) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hosts[to].BrokenPaths = append(s.hosts[to].BrokenPaths, api.BrokenPaths{From: []string{s.hosts[from].Name}, Fault: fault, Avoided: true})
+	s.announceChange()
+}
+
+func (s *simulation) announceChange() {
 	s.version++
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -126,6 +156,8 @@ func (s *simulation) answer(w http.ResponseWriter, r *http.Request) {
 		out.Encode(s.hosts)
 	case "status":
 		out.Encode(s.apps)
+	case "reflexes":
+		out.Encode(s.rules)
 	case "events":
 		s.replay(out)
 	case "usage":

@@ -8,13 +8,16 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
 func TestDashboardAtEverySize(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	for _, size := range []struct{ hosts, apps int }{{3, 9}, {50, 200}, {500, 2000}} {
+	for _, size := range []struct{ hosts, apps int }{{3, 9}, {12, 200}, {50, 200}, {500, 2000}} {
 		agent := newSimulation(t, size.hosts, size.apps)
+		agent.addRulesAndProjects()
 		u := startUI(t, at(agent.socket), "--write")
 		run(b, chromedp.EmulateViewport(1280, 900))
 		b.open(u.url)
@@ -26,10 +29,15 @@ func TestDashboardAtEverySize(t *testing.T) {
 			t.Errorf("a chart of an hour has %d points", points)
 		}
 
+		b.await("#reflexes", "app-0/leak", "watches on h1, h2 and h3")
+		b.await("#releases", "project-0", "release 2 done: <img src=x")
+		checkPicture(t, b, agent, size.hosts)
+
 		agent.lose(size.hosts - 1)
 		b.await("#troubles", "Host "+last+" is lost.", "apps are not well.", "is below its count: 2 of 3 copies are ready.", "<img src=x")
 		b.await("#hosts li", last, "lost") // what is wrong stands first
-		b.await("#apps tbody tr", "2/3")
+		b.await("#mesh", "Host "+last+" is lost.")
+		b.await("#apps tbody tr:not(.project)", "2/3")
 		if size.apps > 10 {
 			run(b, chromedp.SendKeys(chromedp.CSS("#apps input"), "APP-199 "))
 			b.await("#apps tbody", "app-199", "!app-0")
@@ -47,10 +55,24 @@ func TestDashboardAtEverySize(t *testing.T) {
 	}
 }
 
+// checkPicture cuts a path. A small mesh draws each host, and a large one only its zones, its leader and the path.
+func checkPicture(t *testing.T, b *browser, agent *simulation, hosts int) {
+	b.await("#mesh", "The leader is h1. No host reports a broken path.")
+	agent.cut(1, 2, api.PathCut)
+	b.await("#mesh", "The path between h2 and h3 is cut.")
+	want := fmt.Sprint([]int{hosts, 0, 1})
+	if hosts > 12 {
+		want = "[3 3 1]"
+	}
+	if got := eval[[]int](b, "['.node', '.zone', '.broken'].map((part) => document.querySelectorAll(`.map ${part}`).length)"); fmt.Sprint(got) != want {
+		t.Errorf("the picture of %d hosts has %v nodes, zones and paths; want %s", hosts, got, want)
+	}
+}
+
 // checkKeyboard reaches a copy with the keyboard alone, and comes back.
 func checkKeyboard(t *testing.T, b *browser) {
 	const focused = "document.activeElement.ariaLabel ?? document.activeElement.innerText"
-	eval[bool](b, "document.querySelector('nav button').focus(), true")
+	eval[bool](b, "[...document.querySelectorAll('nav button')].find((e) => e.innerText == 'Apps').focus(), true")
 	b.press(kb.Enter)
 	for range 4 {
 		if b.press(kb.Tab); strings.Contains(eval[string](b, focused), "/0 on ") {
