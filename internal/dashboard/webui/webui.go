@@ -4,10 +4,8 @@ package webui
 
 import (
 	"context"
-	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/netip"
@@ -16,9 +14,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/client"
 )
-
-//go:embed assets
-var assets embed.FS
 
 // Config configures a Server.
 type Config struct {
@@ -48,8 +43,7 @@ func New(cfg Config) (*Server, error) {
 	}
 
 	s := &Server{listener: l, auth: newBrowserAuthenticator(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
-	files, _ := fs.Sub(assets, "assets") // cannot fail, because "assets" is a valid path
-	s.routes.Handle("GET /", http.FileServerFS(files))
+	s.routes.HandleFunc("GET /{file...}", serveAsset)
 	s.routes.HandleFunc("POST /session", s.auth.openSession)
 
 	proxy := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}

@@ -166,6 +166,15 @@ func TestReadOnlyDashboardRefusesChanges(t *testing.T) {
 	}
 }
 
+func TestFilesOfThePageAreCompressed(t *testing.T) {
+	s := newSession(t, false)
+	for path, want := range map[string]string{"/": "text/html", "/lib/htm.js": "javascript", "/page.css": "text/css", "/icon.svg": "image/svg"} {
+		if resp := s.do("GET "+path, "", nil); !resp.Uncompressed || !strings.Contains(resp.Header.Get("Content-Type"), want) {
+			t.Errorf("%s: %s with %v", path, resp.Status, resp.Header)
+		}
+	}
+}
+
 func TestATakenPortIsNamed(t *testing.T) {
 	s := newSession(t, false)
 	var port uint16
