@@ -156,7 +156,7 @@ func checkSeesOnlyWeb(t *testing.T, h *host, ann *wire.Client) {
 	for path, showsWeb := range map[string]bool{
 		"/v1/status": true, "/v1/local/status": true, "/v1/intents": true, "/v1/intents?set=all": true, "/v1/sets": true, "/v1/reflexes": true,
 		"/v1/local/reflexes": true, "/v1/usage": true, "/v1/local/usage": true, "/v1/events": true, "/v1/local/events": true,
-		"/v1/local/freeze": false, "/v1/mesh": false,
+		"/v1/reflexes/hosts": true, "/v1/local/freeze": false, "/v1/mesh": false,
 	} {
 		waittest.For(t, "root sees the other app in "+path, func() error {
 			if text, err := readAll(t.Context(), h.Client, path); err != nil || !strings.Contains(text, "hidden") {
