@@ -82,9 +82,9 @@ function Picture({ map }) {
   return html`
     <svg class="map" viewBox="-215 ${top} 430 ${height}" role="img" aria-labelledby="mesh-text">
       <path class="others ${running.length > 6 ? 'many' : ''}" d=${others.join('')} />
+      ${paths.toReversed().map((path) => html`<path class="broken ${path.level}" d=${path.d} />`)}
       ${map.zones?.map((zone, index) => html`<${Zone} zone=${zone} index=${index} of=${map.zones.length} />`)}
       ${map.zones && !paths.length && html`<text class="total" y="6">${count(map.zones.reduce((sum, zone) => sum + zone.hosts, 0))}</text>`}
-      ${paths.toReversed().map((path) => html`<path class="broken ${path.level}" d=${path.d} />`)}
       ${map.nodes.map((node) => html`<${Node} key=${node.name + node.place} node=${node} turn=${turnOf(map, node.place)} r=${r} />`)}
       ${placeWords(paths).map(({ x, y, width, word, level }) => html`
         <g class="word ${level}" transform="translate(${x} ${y})"><rect x=${-width / 2} y="-10" width=${width} height="20" rx="10" /><text y="4">${word}</text></g>`)}
