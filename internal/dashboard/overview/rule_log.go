@@ -56,13 +56,6 @@ type ruleEvent struct {
 // NewRuleLog returns an empty RuleLog.
 func NewRuleLog() *RuleLog { return &RuleLog{byRule: map[string]*ruleRecord{}} }
 
-// HasRuleEvents reports whether a rule has acted, or has been kept from acting.
-func (e EventLog) HasRuleEvents() bool {
-	return slices.ContainsFunc(e, func(l *EventSummary) bool {
-		return l.Kind == "reflex.fired" || l.Kind == "reflex.suppressed" || l.Kind == "reflex.observed"
-	})
-}
-
 // Add records an event. It ignores those that are no outcome of a rule.
 func (l *RuleLog) Add(e events.Event) {
 	if !strings.HasPrefix(e.Kind(), "reflex.") {

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
 
-// followEvents streams the mesh's events into the History. After a reconnect, the agent sends the last hour again.
+// followEvents streams the mesh's events into the History and the RuleLog. After a reconnect, the agent sends the last hour again.
 // Duplicates are skipped by remembering the latest event seen from each host.
 func (w *watcher) followEvents(ctx context.Context) {
 	last := map[string]events.Event{} // by host
@@ -30,7 +30,10 @@ func (w *watcher) followEvents(ctx context.Context) {
 				continue
 			}
 			last[e.Source] = e.Event
-			w.update(func(in *overview.Input) { in.History.Add(e.Event) })
+			w.update(func(in *overview.Input) {
+				in.History.Add(e.Event)
+				in.RuleLog.Add(e.Event)
+			})
 			if area, _, _ := strings.Cut(e.Kind(), "."); e.Kind() != "host.vitals" && (area == "host" || area == "leader" || area == "freeze") {
 				wakeup.Send(w.stale) // force a re-read, because these events do not end the long poll for status
 			}

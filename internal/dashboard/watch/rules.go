@@ -27,23 +27,6 @@ func (w *watcher) followRules(ctx context.Context) {
 	}
 }
 
-// followRuleEvents streams the events of rules into the RuleLog, which needs their data and not only their sentences. It
-// starts only when the Story has such an event, so quiet rules cost nothing.
-func (w *watcher) followRuleEvents(ctx context.Context) {
-	var retry sleep.Backoff
-	for {
-		for e, err := range w.client.Events(ctx, client.EventOptions{Follow: true, Since: overview.Past, Filter: "reflex.>"}) {
-			if err == nil { // followState reports an agent that does not answer
-				retry.Reset()
-				w.update(func(in *overview.Input) { in.RuleLog.Add(e.Event) })
-			}
-		}
-		if !retry.Wait(ctx) {
-			return
-		}
-	}
-}
-
 // RuleStates asks all hosts for the present state of one rule.
 func RuleStates(ctx context.Context, mesh *client.Client, rule string) (overview.RuleStates, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)

@@ -27,15 +27,9 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { w.followState(ctx) })
-	followsRuleEvents := false
 	for first := true; awaitSignal(ctx, w.changed); first = false {
-		o := w.build()
-		show(o)
+		show(w.build())
 		wakeup.Send(w.readRules)
-		if !followsRuleEvents && len(o.Rules) > 0 && o.Story.HasRuleEvents() {
-			followsRuleEvents = true
-			parts.Go(func() { w.followRuleEvents(ctx) })
-		}
 		if first { // the replay of events must not delay the first overview
 			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followSinglePointsOfFailure, w.followRules} {
 				parts.Go(func() { part(ctx) })
