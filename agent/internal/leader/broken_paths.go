@@ -17,7 +17,7 @@ func (l *Leader) BrokenPaths(members []gossip.Member, now time.Time) map[string]
 	if verdicts := l.reachability.Load(); verdicts != nil {
 		reports = verdicts.reports
 	}
-	return listBrokenPaths(reports, l.ports.findings(members, now))
+	return listBrokenPaths(reports, l.ports.findingsToShow(members, now))
 }
 
 // listBrokenPaths merges the paths that hosts report, by the reporting host, with the findings of the regular probes. Each

@@ -27,6 +27,7 @@ type closedPorts struct {
 	reports     *HostReports
 	connections *mesh.HostConnections
 	calls       sync.WaitGroup
+	missed      missedHosts
 
 	mu                sync.Mutex
 	asked             map[string]time.Time
@@ -72,9 +73,10 @@ func (c *closedPorts) fetchProbeResults(ctx context.Context, m gossip.Member) {
 	c.answers[m.Name] = portProbeReply{res, time.Now()}
 }
 
-// findings returns the closed ports of the hosts that are alive in gossip or report to the leader.
-func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.Finding {
+// probeResults returns the current results of the hosts' port probes, by the probing host. It may be empty if none has failed.
+func (c *closedPorts) probeResults(now time.Time) map[string]reach.Result {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	maps.DeleteFunc(c.answers, func(_ string, t portProbeReply) bool { return now.Sub(t.receivedAt) > portProbeReplyTTL })
 	results := c.reports.portProbeResults(now, len(c.answers) > 0)
 	for host, t := range c.answers {
@@ -82,8 +84,12 @@ func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.F
 			results[host] = t.Result
 		}
 	}
-	c.mu.Unlock()
+	return results
+}
 
+// findings returns the closed ports of the hosts that are alive in gossip or report to the leader.
+func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.Finding {
+	results := c.probeResults(now)
 	if len(results) == 0 {
 		return nil
 	}
@@ -129,10 +135,21 @@ func (c *closedPorts) shouldReprobe(host string) bool {
 	return c.mustReprobe[host]
 }
 
+// findingsToShow returns the findings, except those that may only show that a host has ended.
+func (c *closedPorts) findingsToShow(members []gossip.Member, now time.Time) []reach.Finding {
+	return slices.DeleteFunc(c.findings(members, now), func(f reach.Finding) bool {
+		targets := []string{f.Host}
+		if f.Out {
+			targets = f.From
+		}
+		return !slices.ContainsFunc(targets, func(host string) bool { return c.missed.pointsToNetwork(host, now) })
+	})
+}
+
 // warningsByHost describes the closed ports of each host.
 func (c *closedPorts) warningsByHost(members []gossip.Member, now time.Time) map[string][]string {
 	known := mesh.ByName(members)
-	findings := slices.DeleteFunc(c.findings(members, now), func(f reach.Finding) bool {
+	findings := slices.DeleteFunc(c.findingsToShow(members, now), func(f reach.Finding) bool {
 		return f.Some && f.Port == reach.GossipUDP // UDP probes that fail from only some hosts may be ordinary packet loss
 	})
 	return reach.BlockedPortWarnings(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })

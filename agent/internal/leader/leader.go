@@ -348,6 +348,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, st *state
 
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
+	l.ports.trackMissedHosts(l.reachability.Load(), now)
 	l.programs.startReads(ctx, obs, now)
 	awaitsAnswers := l.inspector.askIfDue(ctx, st, obs, now)
 	l.inspector.observe(&obs) // answers may have arrived since obs was made

@@ -154,7 +154,7 @@ func (l *Leader) Report(rep peerapi.Report) peerapi.ReportAck {
 func (l *Leader) ClosedPorts(members []gossip.Member, now time.Time) map[string][]string {
 	notes := l.ports.warningsByHost(members, now)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		l.reachability.Load().addBrokenPathWarnings(notes, node.State().Network().Port)
+		l.reachability.Load().addBrokenPathWarnings(notes, node.State().Network().Port, &l.ports.missed, now)
 	}
 	return notes
 }

@@ -86,14 +86,15 @@ func (v *reachabilityVerdicts) markUnreachable(obs state.Observations) {
 }
 
 // addBrokenPathWarnings appends a warning for each broken network path. The map is keyed by the destination host, and already holds the
-// warnings about closed ports. The receiver may be nil.
-func (v *reachabilityVerdicts) addBrokenPathWarnings(warnings map[string][]string, tunnelPort int) {
+// warnings about closed ports. It leaves out a destination that may just have failed. The receiver may be nil.
+func (v *reachabilityVerdicts) addBrokenPathWarnings(warnings map[string][]string, tunnelPort int, missed *missedHosts, now time.Time) {
 	if v == nil {
 		return
 	}
 	closed, found := maps.Clone(warnings), v.BrokenPathWarnings(v.reports, tunnelPort)
 	for _, p := range slices.SortedFunc(maps.Keys(found), reach.Path.Compare) {
-		if p.Link || len(closed[p.Host]) == 0 { // skip the generic warning if a closed port already explains the failure
+		explained := !p.Link && len(closed[p.Host]) > 0 // by a closed port
+		if !explained && missed.pointsToNetwork(p.Host, now) {
 			warnings[p.Host] = append(warnings[p.Host], found[p])
 		}
 	}

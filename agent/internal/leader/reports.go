@@ -64,6 +64,7 @@ type receivedReport struct {
 	paths      *state.HostPathsObs // state of the host's mountable file paths, derived from Report
 	receivedAt time.Time
 	since      time.Time              // since when the host has reported without a break
+	returnedAt time.Time              // when a new run of the agent last ended a silence; zero if none has
 	interval   time.Duration          // the heartbeat interval that the host was given
 	unready    map[string]UnreadyCopy // copies that are not ready, by id
 }
@@ -155,18 +156,20 @@ func (hr *HostReports) store(r peerapi.Report, now time.Time) (every time.Durati
 	}
 
 	delete(hr.previous, r.Host)
-	since := now
+	since, returnedAt := now, last.returnedAt
 	if mesh.IsReportRecent(hr.silence(last, now)) {
 		hr.selected.recordFilledRoles(last.Copies, now) // assume that copies kept their role, such as primary, between the two reports
 		if ok && last.Boot == r.Boot {
 			since = last.since
 		}
+	} else if ok && last.Boot != r.Boot {
+		returnedAt = now
 	}
 	hr.selected.recordFilledRoles(r.Copies, now)
 
 	hr.byHost[r.Host] = receivedReport{
 		Report: r, paths: &state.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings},
-		receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now),
+		receivedAt: now, since: since, returnedAt: returnedAt, interval: every, unready: UnreadySince(last.unready, r, now),
 	}
 	if !ok || !sameReport(last.Report, r) {
 		hr.announceChangeLocked()
