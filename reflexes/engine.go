@@ -155,7 +155,7 @@ func (e *Engine) Step(now Uptime, readings []Reading) ([]Firing, Uptime) {
 	for i := range readings {
 		e.applyReading(now, &readings[i])
 		if !readings[i].Value.Known() {
-			e.forgetTargetIfNoValues(readings[i].Target)
+			e.forgetTargetIfNoValues(stripLogPattern(readings[i].Var, readings[i].Target))
 		}
 	}
 

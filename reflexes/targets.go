@@ -75,7 +75,7 @@ func (e *Engine) forgetTarget(t Target) {
 // exceptions. A target that a rule names explicitly is kept, so that the rule can report it as missing. A target with an
 // active rule or a back-off is kept too, because perhaps only its sense has failed.
 func (e *Engine) forgetTargetIfNoValues(t Target) {
-	if t == Host() || !e.targets.known[t] || e.variables.hasKnownValue(t) {
+	if t == Host() || !e.targets.known[t] || e.hasKnownValue(t) {
 		return
 	}
 	ts := e.targets.states[t]
@@ -91,6 +91,17 @@ func (e *Engine) forgetTargetIfNoValues(t Target) {
 	e.forgetTarget(t)
 }
 
+// hasKnownValue reports whether any variable of a target is known. The counts of its output have keys of their own.
+func (e *Engine) hasKnownValue(t Target) bool {
+	return e.variables.hasKnownValue(t) || t.Scope == ScopeCopy && slices.ContainsFunc(e.rules.list, func(s *ruleState) bool {
+		if s.rule.source.Output == "" {
+			return false
+		}
+		count := e.variables[variableKey{OutputMatches, s.rule.LogMatchKey(t)}]
+		return count != nil && count.value.Known()
+	})
+}
+
 // forgetTargetsWithoutValues frees memory by dropping the targets for which senses no longer report anything. It keeps those with
 // a running action. It reports whether it dropped any.
 func (e *Engine) forgetTargetsWithoutValues() bool {
@@ -100,7 +111,7 @@ func (e *Engine) forgetTargetsWithoutValues() bool {
 	e.hasUnknownTargets = false
 	before := len(e.targets.known)
 	for t := range e.targets.known {
-		if t != Host() && !e.variables.hasKnownValue(t) &&
+		if t != Host() && !e.hasKnownValue(t) &&
 			!slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
 			e.forgetTarget(t)
 		}

@@ -145,3 +145,27 @@ reflex "timeouts" {
 		}
 	}
 }
+
+// The sense of output scans by itself, so its last count of a removed copy can arrive after Forget.
+func TestLateCountOfOutputDoesNotKeepARemovedCopy(t *testing.T) {
+	rules := compile(t, `reflex "stuck" {
+  scope  = "copy:web"
+  output = "deadlock"
+  when   = "output.matches_1m > 0"
+  act    = [restart()]
+}`)
+	count := Reading{Var: OutputMatches, Target: rules[0].LogMatchKey(web0), Value: Int(0)}
+	h := newHost(t, "1", rules)
+	h.facts = []Reading{count}
+	h.pass(time.Second)
+	h.e.Forget(h.now, web0)
+	h.pass(time.Second)
+
+	h.facts[0].Value = Value{}
+	h.pass(time.Second)
+	h.facts = nil
+	h.pass(time.Minute)
+	if got := h.e.TakeOutcomes(); len(got) > 0 || h.e.targets.known[web0] {
+		t.Errorf("the rule still watches the copy: %+v", got)
+	}
+}

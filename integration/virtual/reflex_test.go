@@ -427,3 +427,21 @@ func TestRuleActsOnAJobWhoseRunsEndBeforeTheyAreReady(t *testing.T) {
 		}
 	})
 }
+
+// A rule leaves a host with the last copy of its app, before it has seen that copy end.
+func TestRuleThatReturnsToAHostIgnoresItsRemovedCopies(t *testing.T) {
+	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		app := App("web", 2)
+		app.Reflexes = []intent.Reflex{{Name: "fix", When: "check.failures > 3", Act: []intent.Action{{Op: "restart"}}}}
+		m.Apply(app)
+		m.AwaitReady(time.Minute, "web", 2)
+		typeCommand(m, 0, "", "scale", "web", "0")
+		Sleep(10 * time.Second)
+		typeCommand(m, 0, "", "scale", "web", "1")
+		Sleep(3 * time.Minute)
+		if _, refused := acts(t, m); len(refused) > 0 {
+			t.Errorf("the rule reports %v", refused)
+		}
+	})
+}

@@ -167,6 +167,18 @@ func (h *copyHistory) forget(copy string) {
 	delete(h.copies, copy)
 }
 
+// exitedCopies returns the IDs of the copies that have a record of an exit.
+func (h *copyHistory) exitedCopies() (ids []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for id, c := range h.copies {
+		if c.exits > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // recordEvent records an event of a copy with its id. If the event is an exit, it returns the engine's input for it and
 // true.
 func (h *copyHistory) recordEvent(e copies.Event, id string, now reflexes.Uptime) (exit reflexes.Exit, ended bool) {

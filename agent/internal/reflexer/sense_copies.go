@@ -2,8 +2,10 @@ package reflexer
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/state"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -77,7 +79,8 @@ func (c *copyReadingCollector) collect(reports []copies.CopyReport, now reflexes
 	list := make([]senses.Copy, 0, len(reports))
 
 	asked := map[string]intent.Resources{} // the resources that each app has declared
-	for _, a := range c.sense.assignments.Current().Assignments {
+	assignments := c.sense.assignments.Current().Assignments
+	for _, a := range assignments {
 		asked[a.Placement.App] = a.Spec.Resources
 	}
 
@@ -99,6 +102,13 @@ func (c *copyReadingCollector) collect(reports []copies.CopyReport, now reflexes
 	c.addAppReadings(apps)
 	for id := range c.known {
 		if !seen[id] {
+			c.forgetCopy(id)
+		}
+	}
+
+	// The engine also learns of a copy by its exit. That copy may have been removed while this sense did not run.
+	for _, id := range c.sense.history.exitedCopies() {
+		if !seen[id] && !slices.ContainsFunc(assignments, func(a state.Assignment) bool { return a.Placement.Key().String() == id }) {
 			c.forgetCopy(id)
 		}
 	}

@@ -118,6 +118,10 @@ func Of(e events.Event) Text {
 			phrase = "The run of ${it} has ended"
 		}
 	}
+	// A rule that is off, or whose condition is unknown, has chosen no action.
+	if e.Kind() == (events.ReflexSuppressed{}).EventType() && f["action"] == "" {
+		phrase = "Reflex ${rule} could not act on ${here}"
+	}
 
 	text := fillPlaceholders(phrase, f)
 	// Append the event's reason or error. The reason of a requested stop only repeats the sentence.

@@ -44,3 +44,11 @@ func TestEventTextStatesItsReasonOrErrorExactlyOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleThatHasChosenNoActionNamesNone(t *testing.T) {
+	e := events.Event{Source: "/hosts/h1", Type: events.TypePrefix + "reflex.suppressed", Subject: "reflex/fix/h1"}
+	e.Data, _ = json.Marshal(events.ReflexSuppressed{Rule: "fix", Reason: "app.memory is not known"})
+	if got := Of(e).Sentence; got != "Reflex fix could not act on "+e.Host()+": app.memory is not known" {
+		t.Error(got)
+	}
+}
