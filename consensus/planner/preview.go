@@ -43,6 +43,10 @@ func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) Sim
 	if why := noQuorumReason(obs, w); why != "" {
 		return SimulationResult{Preview: previewWithoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
 	}
+	if w.Blocked != "" {
+		preview.Preview, preview.State, preview.Obs = previewWithoutDecisions(preview.Preview, s, obs, w, w.Blocked), s, obs
+		return preview
+	}
 
 	sim, err := simulate(s, obs, w, nil)
 	if err != nil {
@@ -58,6 +62,9 @@ func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) Sim
 	if len(w.Lose) > 0 {
 		preview.Recoveries, preview.RecoverOn = sim.recoveries(w.Lose)
 		preview.Warnings = append(preview.Warnings, warnOfUnfitHolders(s, obs, w.Lose)...)
+		if obs.GateShut && !sim.last.GateShut && len(preview.Moves) > 0 { // the simulation skips this wait
+			preview.GateWaitMS = max(gateOpenDelay-obs.CalmFor, 0).Milliseconds()
+		}
 	}
 
 	// A drain goes on after the thaw, so a user must still learn which copies it stops.
@@ -79,11 +86,14 @@ func SimulateChanges(s *state.State, obs state.Observations, w state.WhatIf) Sim
 	return preview
 }
 
-// noQuorumReason returns a message if the simulated loss of hosts leaves no quorum, and "" otherwise.
+// noQuorumReason returns a message if the simulated loss of hosts leaves no quorum, and "" otherwise. A voter that gossips
+// counts as lost too if it does not answer the leader, or cannot write its log.
 func noQuorumReason(obs state.Observations, w state.WhatIf) string {
 	var lost []string
 	for _, name := range w.Voters {
-		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive {
+		answers, known := obs.Voters[name]
+		unfit := len(w.Lose) > 0 && (known && !answers || obs.Hosts[name].Cordon == topology.CordonDisk)
+		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive || unfit {
 			lost = append(lost, name)
 		}
 	}
@@ -95,18 +105,26 @@ func noQuorumReason(obs state.Observations, w state.WhatIf) string {
 		len(lost), len(w.Voters), strings.Join(lost, ", "))
 }
 
-// previewWithoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
-// singletons stop when their leases expire.
-func previewWithoutLeader(p topology.Preview, s *state.State, obs state.Observations, w state.WhatIf, why string) topology.Preview {
+// previewWithoutDecisions returns the preview for a mesh in which nothing is planned. Each copy stays on its host.
+func previewWithoutDecisions(p topology.Preview, s *state.State, obs state.Observations, w state.WhatIf, why string) topology.Preview {
 	sim := newSimulation(s, obs)
 	if p.Err = sim.applyWhatIf(state.WhatIf{Lose: w.Lose}); p.Err != nil {
 		return p
 	}
 	sim.converged, sim.paced, sim.last.Held = true, true, why
 	p.Rest, p.Held, p.Singletons = sim.summarizeFinalState(s), why, failoverTimes(s, s, obs)
+	return p
+}
+
+// previewWithoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
+// singletons stop when their leases expire.
+func previewWithoutLeader(p topology.Preview, s *state.State, obs state.Observations, w state.WhatIf, why string) topology.Preview {
+	if p = previewWithoutDecisions(p, s, obs, w, why); p.Err != nil {
+		return p
+	}
 	for _, l := range s.Leases() {
 		c, ok := s.Placement(topology.CopyKey{App: l.App})
-		if ok && !l.Over && !c.Stopped && c.Host == l.Host && sim.obs.Hosts[l.Host].Alive {
+		if ok && !l.Over && !c.Stopped && c.Host == l.Host && obs.Hosts[l.Host].Alive && !slices.Contains(w.Lose, l.Host) {
 			p.Down = append(p.Down, topology.Down{Copy: c.Key(), Host: c.Host, Reason: "its lease ends, because renewal needs a leader"})
 		}
 	}

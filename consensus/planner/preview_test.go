@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -92,10 +93,7 @@ func TestPlanMatchesTheActualOutcome(t *testing.T) {
 		if p.Err != nil || !p.Converged {
 			t.Fatalf("seed %d: %+v", seed, p)
 		}
-		for _, name := range w.Lose {
-			h := s.hosts[name]
-			h.dead, h.since, h.last, h.procs = true, -longAgoSeconds, -longAgoSeconds, map[CopyKey]*proc{}
-		}
+		s.loseLongAgo(w.Lose...)
 		for _, name := range w.Drain {
 			s.Apply(Command{SetDrain: &SetDrain{Host: name, Drain: DrainDraining}})
 		}
@@ -129,6 +127,45 @@ func TestPlanMatchesTheActualOutcome(t *testing.T) {
 	}
 	if roughly*10 > exact {
 		t.Errorf("%d plans came true to the host, %d otherwise, %d moved something", exact, roughly, bites)
+	}
+}
+
+// Whatever keeps the mesh from moving the copies of a lost host does so in its plan too.
+func TestPlanOfALossMatchesTheActualOutcomeUnderAHold(t *testing.T) {
+	for name, hold := range map[string]func(s *sim, lost []string){
+		"the mesh is frozen": func(s *sim, _ []string) { s.freeze.All = true },
+		"an app is frozen":   func(s *sim, _ []string) { s.freeze.Apps = []string{"web"} },
+		"the gate is shut":   func(s *sim, _ []string) { s.gate, s.calm = true, s.now },
+		"other hosts are lost": func(s *sim, lost []string) {
+			others := slices.DeleteFunc(slices.Clone(s.names), func(name string) bool { return name == lost[0] })
+			s.loseLongAgo(others[:len(s.names)*3/10]...)
+			s.settle(t, 60)
+		},
+	} {
+		for _, seed := range tiertest.Seeds(t, 30) {
+			s, _ := foretold(t, seed)
+			lost := []string{s.names[s.rnd.IntN(len(s.names))]}
+			hold(s, lost)
+			began := s.State
+			p := Plan(began, s.observe(), WhatIf{Lose: lost})
+			s.loseLongAgo(lost...)
+			if s.settle(t, 60); s.State != began && p.GateWaitMS > 0 {
+				t.Errorf("%s, seed %d: copies have moved within a minute, and the plan has them wait %d ms", name, seed, p.GateWaitMS)
+			} else if s.State == began && len(p.Moves) > 0 && p.GateWaitMS == 0 {
+				t.Errorf("%s, seed %d: the plan names no wait for %+v", name, seed, p.Moves)
+			}
+			s.settle(t, 180)
+			if wrong := compare(p.Rest, began, s.State); wrong != "" && (wrong != "elsewhere" || len(p.Moves) == 0) {
+				t.Errorf("%s, seed %d: %s\nplan %+v", name, seed, wrong, p.Rest)
+			}
+		}
+	}
+}
+
+func (s *sim) loseLongAgo(names ...string) {
+	for _, name := range names {
+		h := s.hosts[name]
+		h.dead, h.since, h.last, h.procs = true, -longAgoSeconds, -longAgoSeconds, map[CopyKey]*proc{}
 	}
 }
 
@@ -229,6 +266,14 @@ func TestPlanPredictsTheEffectOfQuorumLoss(t *testing.T) {
 	}
 	if p := Plan(l.State, l.obs, WhatIf{Lose: lost[:1], Voters: voters}); p.Held != "" || len(p.Moves) != 1 {
 		t.Errorf("with two of three voters left: %+v", p)
+	}
+	broken := l.obs
+	broken.Hosts = maps.Clone(l.obs.Hosts)
+	host := broken.Hosts[lost[0]]
+	host.Cordon = CordonDisk
+	broken.Hosts[lost[0]] = host
+	if p := Plan(l.State, broken, WhatIf{Lose: lost[1:], Voters: voters}); !strings.Contains(p.Held, "2 of 3 voters are lost") {
+		t.Errorf("a voter cannot write its log: %+v", p)
 	}
 	lose(l.obs, time.Minute, lost[0]) // which makes two
 	if p := Plan(l.State, l.obs, WhatIf{Lose: lost[1:], Voters: voters}); p.Held == "" {

@@ -17,6 +17,8 @@ type WhatIf struct {
 	PutLast bool
 	// Voters lists the current Raft voters. If it is nil, the preview assumes that a quorum remains.
 	Voters []string
+	// Blocked is why the leader plans nothing, although it has a quorum. It is empty if the leader does plan.
+	Blocked string
 }
 
 // The states of a host in a preview.

@@ -29,6 +29,9 @@ type Preview struct {
 	Singletons []Failover `json:"singletons,omitempty"`
 	// Frozen is set if a freeze holds back some of the change. The other fields, except Stops, show the mesh before the thaw.
 	Frozen *Frozen `json:"frozen,omitempty"`
+	// GateWaitMS is set while the failure gate is shut, and would open by itself. The copies of lost hosts move only after
+	// that time.
+	GateWaitMS int64 `json:"gate_wait_ms,omitempty"`
 	// Recoveries holds, by copy, the ways to start the copies whose data is on a lost host.
 	Recoveries map[string]Recovery `json:"recoveries,omitempty"`
 	// RecoverOn has, by copy, the host that Recoveries names for it. A copy that no host takes has no entry.

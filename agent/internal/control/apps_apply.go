@@ -166,15 +166,14 @@ func (ctl *Control) plan(ctx context.Context, tx *transaction, req api.ApplyRequ
 	if admitted.waited {
 		obs = tx.observe(st)
 	}
-	obs.Freeze = tx.observe(st).Freeze // a plan shows what the mesh would do by itself, and a freeze holds that back
-	return ctl.preview(ctx, tx, st, obs, req, admitted)
+	return ctl.preview(ctx, tx, st, ctl.withHolds(tx, st, obs), req, admitted)
 }
 
 // preview simulates an admitted request.
 func (ctl *Control) preview(
 	ctx context.Context, tx *transaction, st *state.State, obs state.Observations, req api.ApplyRequest, admitted admittedRequest,
 ) (topology.Preview, error) {
-	caller, scenario := tx.caller, state.WhatIf{Lose: req.Lose, Drain: req.Drain, Voters: ctl.voterNames()}
+	caller, scenario := tx.caller, ctl.scenarioOf(st, req.Lose, req.Drain)
 	if put := admitted.put; !put.Intents.Empty() || put.Prune {
 		scenario.Put = &put
 		if err := tx.rehearse(ctx, st, state.Command{PutIntents: &put}); err != nil {

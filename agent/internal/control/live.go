@@ -277,7 +277,8 @@ func (ctl *Control) planProgram(ctx context.Context, tx *transaction, req api.Li
 		return api.LivePlan{}, err
 	}
 
-	scenario := state.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: ctl.voterNames()}
+	scenario := ctl.scenarioOf(st, req.Lose, req.Drain)
+	scenario.PutLast, obs = len(req.Lose)+len(req.Drain) > 0, ctl.withHolds(tx, st, obs)
 	end := planner.SimulationResult{State: st, Obs: obs}
 	if scenario.PutLast {
 		end = planner.SimulateChanges(st, obs, scenario)

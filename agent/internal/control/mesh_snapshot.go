@@ -40,6 +40,7 @@ func (ctl *Control) snapshot(ctx context.Context, tx *transaction) (state.Backup
 	if err != nil {
 		return state.Backup{}, err
 	}
+	obs = ctl.withHolds(tx, st, obs) // for plan --from
 	return state.Backup{State: st.WithoutSecrets(), Seen: obs, Voters: ctl.voterNames(), Saved: time.Now(), By: ctl.cfg.Host.Version().Version}, nil
 }
 

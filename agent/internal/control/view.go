@@ -39,6 +39,24 @@ func (ctl *Control) observedState(ctx context.Context, tx *transaction) (*state.
 	}
 }
 
+// withHolds adds the freeze and the voters that do not answer to the result of observedState. A preview needs both, because
+// it shows what the mesh would do by itself.
+func (ctl *Control) withHolds(tx *transaction, st *state.State, obs state.Observations) state.Observations {
+	obs.Freeze, obs.Voters = tx.observe(st).Freeze, ctl.leader.Voters()
+	return obs
+}
+
+// scenarioOf returns the input of a preview in which hosts are lost or drained.
+func (ctl *Control) scenarioOf(st *state.State, lose, drain []string) state.WhatIf {
+	scenario := state.WhatIf{Lose: lose, Drain: drain, Voters: ctl.voterNames()}
+	if node := ctl.raft.Node(); node != nil {
+		if below := node.BelowFloor(st); below != nil && len(below.Voters) > 0 {
+			scenario.Blocked = below.Error()
+		}
+	}
+	return scenario
+}
+
 // voterNames lists the hosts that vote.
 func (ctl *Control) voterNames() []string { return votersOf(ctl.raftServers()) }
 

@@ -71,6 +71,12 @@ func DescribeHostLoss(apps []topology.AppStatus, lost []string, p topology.Previ
 	if p.Steps > 0 && !p.Converged {
 		w.Text += " The plan is incomplete."
 	}
+	if p.GateWaitMS > 0 {
+		w.Text += " The failure gate is shut, so the moves would wait for up to " + formatRoundedUp(p.GateWaitMS) + "."
+		if w.Level == troubles.Well {
+			w.Level = troubles.Warning
+		}
+	}
 	if p.Frozen != nil {
 		w.Text += " " + p.Frozen.String()
 	}

@@ -2,11 +2,21 @@ package overview
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/troubles"
 )
+
+func TestLossBehindAShutGateIsNotCalledHarmless(t *testing.T) {
+	apps := []topology.AppStatus{{App: "web", Ready: 1, Want: 1, Copies: []topology.CopyStatus{{ID: "web/0", Host: "h1", Ready: true}}}}
+	p := topology.Preview{GateWaitMS: 90_000, Rest: topology.Rest{Moves: []topology.Move{{Copy: topology.CopyKey{App: "web"}, To: "h2"}}}}
+	if w := DescribeHostLoss(apps, []string{"h1"}, p, time.Now()); w.Level != troubles.Warning || !strings.HasSuffix(w.Text, "would wait for up to 90 s.") {
+		t.Errorf("%+v", w)
+	}
+}
 
 func TestAppBelowItsQuorumWouldStop(t *testing.T) {
 	st := topology.AppStatus{App: "kv", Ready: 3, Want: 3, Quorum: &topology.QuorumStatus{MinReady: 2}}
