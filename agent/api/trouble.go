@@ -20,14 +20,14 @@ type Trouble struct {
 	Output  []string       `json:"output,omitempty"` // the last lines of output of the copy that failed
 	Advice  string         `json:"advice,omitempty"`
 	Command string         `json:"command,omitempty"` // command line to run, shown after Advice
-	Action  *TroubleAction `json:"action,omitempty"`  // API request that has the same effect as Command
+	Action  *TroubleAction `json:"action,omitempty"`  // API request that has the same effect as Command, or that dismisses the trouble
 	// Harm is the worst damage that running Command can do. LosesSince, if known, is the time after which writes would be
 	// lost.
 	Harm       topology.Harm `json:"harm,omitempty"`
 	LosesSince time.Time     `json:"loses_since,omitzero"`
 
 	App   string   `json:"app,omitempty"`
-	Copy  string   `json:"copy,omitempty"`
+	Copy  string   `json:"copy,omitempty"` // set only while that copy exists
 	Hosts []string `json:"hosts,omitempty"`
 
 	// Cause is the text of the trouble that causes this one. Effects lists the troubles that this one causes.

@@ -99,6 +99,9 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failove
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
 	st.Peers, st.Quorum = a.Spec.HasPeers(), sb.quorumStatus(a)
 	st.Rollout.Reason, st.FailedMove = sb.view.presentRolloutReason(a), a.lastFailedMove()
+	if a.Rollout.Failed != "" && a.Rollout.Outcome != topology.OutcomeHeld && a.RollbackWasRequested() {
+		st.Rollout.Dismissed = true
+	}
 
 	why := map[int]string{}
 	for _, u := range reasons {
@@ -310,7 +313,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 		return topology.AppDegraded, shortfall
 	case a.isChanging():
 		return topology.AppRolling, shortfall // all copies are ready, but must stay so for a while before the rollout ends
-	case a.Rollout.Outcome == topology.OutcomeRolledBack && !a.Rollout.Dismissed:
+	case a.Rollout.Outcome == topology.OutcomeRolledBack && !st.Rollout.Dismissed:
 		return topology.AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
 	case st.AllDone():
 		return topology.AppSteady, st.Copies[0].Why

@@ -38,6 +38,12 @@ func (a App) LastApplied() Applied {
 	return Applied{}
 }
 
+// RollbackWasRequested reports whether the app's last rollout is a rollback that a user has asked for.
+func (a App) RollbackWasRequested() bool {
+	n := len(a.History)
+	return n > 0 && a.History[n-1].Back && a.History[n-1].Index == a.Rollout.Started
+}
+
 // NewVersionNotYetStable reports whether the app has been changed to a new version that has not rolled out successfully yet. It is false
 // for a first deployment, which has no stable version to fall back to.
 func (a App) NewVersionNotYetStable() bool {

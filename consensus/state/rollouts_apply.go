@@ -140,8 +140,11 @@ func (ed *rolloutEditor) rollback(c Rollback) *topology.Rejected {
 	next.Signed = ed.state.keyring.updatedSignersByVersion(next, target)
 
 	if e.NewVersionNotYetStable() && target == e.Stable {
-		const reason = "a user asked for it"
+		reason := "a user asked for it"
 		next = next.revertedToStable(ed.tx.index, reason)
+		if failure := e.Rollout.Reason; failure != "" && ed.state.level >= WriterLevel { // the history keeps why the version had failed
+			reason = failure
+		}
 		next.History = withHistoryOutcome(e.History, e.Version, topology.OutcomeRolledBack, reason)
 	} else {
 		next = next.withVersion(target, ed.tx.index)

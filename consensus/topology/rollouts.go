@@ -23,7 +23,8 @@ type Rollout struct {
 	SmokeID uint64 `json:"smoke_id,omitempty"`
 	// Guarded is set for an automatic rollback that must not start the stable version on changed data; see DataGuard.
 	Guarded bool `json:"guarded,omitempty"`
-	// Dismissed is set once a user has dismissed the notice about this rollback.
+	// Dismissed is set once a user has dismissed the notice about this rollback. A status also sets it for a rollback that
+	// a user has asked for, which needs no notice.
 	Dismissed bool `json:"dismissed,omitempty"`
 }
 

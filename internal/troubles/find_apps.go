@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -43,7 +42,8 @@ func troubleLevelFromCopies(st topology.AppStatus) Level {
 	case topology.AppSteady, topology.AppStopped:
 		return Well
 	case topology.AppPending, topology.AppRolling:
-		if st.Rollout.Failed == "" && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, Stuck) && !slices.ContainsFunc(st.Copies, startsSlowly) {
+		failed := st.Rollout.Failed != "" && !st.Rollout.Dismissed
+		if !failed && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, Stuck) && !slices.ContainsFunc(st.Copies, startsSlowly) {
 			return Well
 		}
 	}
@@ -122,9 +122,14 @@ func (f troubleFinder) describeHaltForMissingData(st topology.AppStatus, failure
 // rolled back.
 func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
 	t := finding{
-		kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version,
+		kind: RollingBack, app: st.App, version: failure.Version,
 		why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure],
 	}
+	// A rollback removes the failed copy, or gives its name to a copy of the good version.
+	if st.State == topology.AppHeld || slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == failure.Copy && c.Version == failure.Version }) {
+		t.copy = failure.Copy
+	}
+
 	switch {
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
@@ -137,6 +142,8 @@ func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Fail
 		}
 	case st.Rollout.Outcome != "":
 		t.kind, t.detail = RolledBack, st.Version
+		t.remedy = t.effectiveRemedy()
+		t.remedy.action = actionOfCommand("dismiss", st.App)
 	}
 	if len(st.Ahead) > 0 {
 		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(state.DescribeAppsNotRolledBack(st.Ahead)))
@@ -391,9 +398,4 @@ func (f troubleFinder) findConnectionLimits() (out []finding) {
 		out = append(out, finding{kind: Connections, app: byNote[note][0], names: byNote[note], why: note + "."})
 	}
 	return out
-}
-
-// AppActionURLPath returns the API path for an action, such as rollback, on an app.
-func AppActionURLPath(app, action string) string {
-	return "/v1/apps/" + url.PathEscape(app) + "/" + action
 }

@@ -59,8 +59,6 @@ func (f troubleFinder) findSuspendedAutomation() (out []finding) {
 		return out
 	}
 	t := finding{kind: Frozen, detail: "The mesh is", why: "No copy is moved and no reflex acts; copies that exit are still restarted."}
-	t.remedy = t.effectiveRemedy()
-	t.remedy.action = &Action{Label: "Thaw", Question: "End the freeze?", Path: "/v1/thaw", Body: api.ThawRequest{}}
 	if n := len(m.Frozen.Apps); n > 0 {
 		t.detail = phrase.Plural(n, "App ", "Apps ") + phrase.List(m.Frozen.Apps) + phrase.Plural(n, " is", " are")
 	}

@@ -41,7 +41,7 @@ type remedy struct {
 }
 
 func newRemedy(advice string, command ...string) *remedy {
-	return &remedy{advice: advice, command: phrase.FormatCommand(command...)}
+	return &remedy{advice: advice, command: phrase.FormatCommand(command...), action: actionOfCommand(command...)}
 }
 
 // resourceRef is the resource that a trouble affects: a host, an app or a backup target. The zero value means the whole mesh.

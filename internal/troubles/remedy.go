@@ -233,6 +233,8 @@ func remedyForExitedCopy(app string, c topology.CopyStatus) *remedy {
 // remedyForStoppedApp returns the remedy for an app of which a user has stopped or removed all copies.
 func remedyForStoppedApp(st topology.AppStatus) *remedy {
 	switch {
+	case st.AwaitsData: // no action: one click must not start an app without its files
+		return &remedy{advice: "Finish apply --copy-data. To run it without its files:", command: phrase.FormatCommand("start", st.App)}
 	case st.State == topology.AppStopped || len(st.Copies) > 0:
 		return newRemedy("Start it:", "start", st.App)
 	case st.Live != nil && !st.Live.Paused:

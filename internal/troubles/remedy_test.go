@@ -70,3 +70,50 @@ func TestDrainOfACordonedHostIsAdvisedOnlyIfItsDataCanMove(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestTroubleOffersTheActionThatEndsIt(t *testing.T) {
+	const dismiss = "/v1/apps/web/dismiss"
+	paths := map[Kind]string{
+		Frozen: "/v1/thaw", NeedsStopped: "/v1/apps/db/start", StoppedByReflex: "/v1/apps/web/start",
+		RolledBack: dismiss, WritesLost: dismiss, DataOlder: dismiss, RestoreFailed: dismiss, MountHome: dismiss,
+	}
+	troublestest.Each(t, now, func(t *testing.T, _ Input, got Trouble) {
+		path := ""
+		if got.Action != nil {
+			path = got.Action.Path
+		}
+		expect(t, path, paths[got.Kind])
+	})
+}
+
+func TestAppThatAwaitsItsFilesIsNotStartedByAClick(t *testing.T) {
+	in := troublestest.Well()
+	in.Apps[0].Needs = []string{"db"}
+	in.Apps = append(in.Apps, topology.AppStatus{App: "db", State: topology.AppStopped, AwaitsData: true})
+	if got := Diagnose(in, now).Troubles[0]; got.Action != nil || !strings.Contains(got.Advice, "without its files") {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestRollBackOfAHeldVersionAsksForTheVersionThatItNames(t *testing.T) {
+	in := troublestest.Well()
+	web := &in.Apps[0]
+	web.State, web.Version, web.Rollout = topology.AppHeld, "v2", topology.Rollout{From: "v1", Reason: "exit 1", Outcome: topology.OutcomeHeld}
+	action := Diagnose(in, now).Troubles[0].Action
+	expect(t, action.Question+" "+action.Body.(api.RollbackRequest).To, "Roll web back to version v1? v1")
+}
+
+func TestTroubleNamesOnlyACopyThatHasTheFailedVersion(t *testing.T) {
+	in := troublestest.Well()
+	web := &in.Apps[0]
+	web.State, web.Rollout, web.Copies[1].Version = topology.AppRolling, topology.Rollout{Failed: "v2", Reason: "exit 1"}, "v2"
+	for failed, want := range map[string]string{"web/0": "", "web/1": "web/1", "web/2": ""} {
+		web.FailedCopy = failed
+		expect(t, Diagnose(in, now).Troubles[0].Copy, want)
+	}
+
+	in = troublestest.Well()
+	in.Apps[0].Data[1].Loss, in.Apps[0].Copies = "it started from its mirror", in.Apps[0].Copies[:1]
+	got := Diagnose(in, now).Troubles[0]
+	expect(t, got.Text+got.Copy, "web/1 may have lost writes.")
+}

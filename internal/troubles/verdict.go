@@ -38,7 +38,9 @@ func Diagnose(input Input, now time.Time) Verdict {
 
 	v.All = make([]Trouble, len(found))
 	for i, f := range found {
-		v.All[i] = f.renderForUser(now)
+		if v.All[i] = f.renderForUser(now); f.copy != "" && !v.hasCopy(f.app, f.copy) {
+			v.All[i].Copy = ""
+		}
 	}
 
 	// Attach each effect to its root cause.
@@ -68,6 +70,12 @@ func Diagnose(input Input, now time.Time) Verdict {
 	v.Troubles, v.All = sortByLevel(v.Troubles), sortByLevel(v.All)
 	v.buildIndexes()
 	return v
+}
+
+// hasCopy reports whether a copy exists. A trouble can outlast the copy that has caused it.
+func (f troubleFinder) hasCopy(app, id string) bool {
+	i := slices.IndexFunc(f.input.Apps, func(st topology.AppStatus) bool { return st.App == app })
+	return i >= 0 && slices.ContainsFunc(f.input.Apps[i].Copies, func(c topology.CopyStatus) bool { return c.ID == id })
 }
 
 // findAll runs all detectors. Without a leader it runs only those for hosts, because the state of the mesh and its apps

@@ -112,7 +112,7 @@ critical: App a0 is down: no copy is ready. Version v1 of a0 failed and is held;
 		"rolled back": {func(in *Input) {
 			in.Apps[0].Rollout = topology.Rollout{Failed: "v2", Outcome: topology.OutcomeRolledBack, Reason: reason}
 		}, `All 3 apps are well. Any one host may be lost.
-notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no database (exit 1). Fix it and apply it again. Its output: ganglion logs a0 --version v2`},
+notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no database (exit 1). Fix it and apply it again. Its output: ganglion logs a0 --version v2 [Dismiss all notices about past events of a0?]`},
 		"failed job": {func(in *Input) {
 			in.Apps[0] = topology.AppStatus{
 				App: "a0", Kind: "schedule", State: topology.AppDegraded, Why: "the last run: failed",
@@ -134,7 +134,7 @@ warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. 
 		"needs a stopped app": {func(in *Input) {
 			in.Apps[0].Needs, in.Apps[1] = []string{"a1"}, topology.AppStatus{App: "a1", State: topology.AppStopped}
 		}, `2 of 3 apps are well; 1 is stopped. Any one host may be lost.
-notice: App a0 may not work. It needs a1, which is stopped. Start it: ganglion start a1`},
+notice: App a0 may not work. It needs a1, which is stopped. Start it: ganglion start a1 [Start all stopped copies of a1?]`},
 		"power cut": {func(in *Input) {
 			in.History.boots["h1"], in.History.boots["h2"] = troubles.HostBootRecord{At: now.Add(-time.Minute)}, troubles.HostBootRecord{At: now, Clean: true}
 			in.History.boots["h3"] = troubles.HostBootRecord{At: now.Add(-5 * time.Minute)}

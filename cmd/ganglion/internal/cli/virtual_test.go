@@ -261,6 +261,29 @@ func TestWhyExplainsOnlyCurrentProblems(t *testing.T) {
 	})
 }
 
+// A user who has asked for a rollback needs no notice of it, and the history keeps why the version had failed.
+func TestRollbackByAUserLeavesNoTrouble(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 12, Surge: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		app := virtual.App("web", 2)
+		app.Update.OnFailure = "hold"
+		expect(t, m, 0, "is ready", declared(t, app, "1"), "apply -")
+		app.Run.Command = []string{"exit", "1"}
+		expect(t, m, exitFailed, "held", declared(t, app, "2"), "apply -")
+		expect(t, m, 0, "", "", "rollback web --detach")
+		for range 100 {
+			got, _ := onMesh(t, m, "", "status", "--check", "-o", "json")
+			if strings.Contains(got.out, "failed and") {
+				t.Fatalf("the troubles are %s", got.out)
+			}
+			virtual.Sleep(300 * time.Millisecond)
+		}
+
+		expect(t, m, 0, "[]", "", "status --check -o json")
+		expect(t, m, 0, "exit 1, 5 restarts", "", "history web")
+	})
+}
+
 // A dismissed notice goes, and the next failed version gives a new one.
 func TestDismissEndsTheNoticeOfARollback(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 12, Surge: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
