@@ -289,7 +289,7 @@ func (ed *appEditor) setRunning(c SetRunning) *topology.Rejected {
 			return unknownCopy("stop or start", key)
 		}
 		if !c.Stopped && e.Stopped {
-			return reject(topology.RejectConflict, "start copy %s: the whole app is stopped; start the app", key)
+			return reject(topology.RejectConflict, "start copy %s: the whole app is stopped; to run it: ganglion start %s", key, c.App)
 		}
 		next.StoppedCopies = addOrRemoveSorted(e.StoppedCopies, *c.N, c.Stopped)
 	}

@@ -121,7 +121,7 @@ func (m *Manager) updateLocallyStoppedCopies(verb string, id workload.CopyID, fn
 		return fmt.Errorf("%s %s: %w", verb, id, ErrUnknownCopy)
 	}
 	if o.target.Stopped != "" && o.stoppedBy == "" && verb != "stop" {
-		return fmt.Errorf("%s %s: the mesh has stopped it; use ganglion start without --local", verb, id)
+		return fmt.Errorf("%s %s: the mesh has stopped it; to run all copies of its app: ganglion start %s", verb, id, id.App)
 	}
 
 	if fn(next, o); m.stopsUnsaved || !maps.Equal(next, previous) {

@@ -73,9 +73,9 @@ func (ctl *Control) actOnApp(ctx context.Context, tx *transaction, req AppAction
 	case "stop":
 		cmd.SetRunning = &state.SetRunning{App: app, N: n, Stopped: true}
 	case "start":
-		cmd.SetRunning = &state.SetRunning{App: app, N: n}
-		if allCopiesDone(tx, app, n) {
-			cmd = state.Command{RestartApp: &state.RestartApp{App: app, N: n}}
+		var err error
+		if cmd, err = startCommand(tx, app, n); err != nil {
+			return api.ApplyResponse{}, err
 		}
 	case "restart":
 		if err := checkNotStopped(tx.latest(), app, n); err != nil {
@@ -92,6 +92,44 @@ func (ctl *Control) actOnApp(ctx context.Context, tx *transaction, req AppAction
 		return api.ApplyResponse{}, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", app, req.Verb)
 	}
 	return tx.change(ctx, cmd)
+}
+
+// startCommand returns the command that starts copy n of an app, or all its copies if n is nil. Only a restart ends a stop
+// that the state does not know of. One command cannot do that for several copies and leave the others running.
+func startCommand(tx *transaction, app string, n *int) (state.Command, error) {
+	stored, _ := tx.latest().App(app)
+	switch local := locallyStoppedCopies(tx, stored, n); {
+	case allCopiesDone(tx, app, n):
+		return state.Command{RestartApp: &state.RestartApp{App: app, N: n}}, nil
+	case len(local) == 0:
+		return state.Command{SetRunning: &state.SetRunning{App: app, N: n}}, nil
+	case n != nil, len(local) == 1 && len(stored.StoppedCopies)+len(stored.RuleStops) == 0:
+		return state.Command{RestartApp: &state.RestartApp{App: app, N: &local[0].N}}, nil
+	default:
+		return state.Command{}, api.Errorf(api.CodeRejected, "start %s: %s was stopped with --local; first run: %s",
+			app, local[0], phrase.FormatCommand("start", local[0].String()))
+	}
+}
+
+// locallyStoppedCopies returns the copies that their hosts keep stopped, although they are meant to run. If n is not nil, it
+// looks only at that copy.
+func locallyStoppedCopies(tx *transaction, app state.App, n *int) (keys []topology.CopyKey) {
+	if app.IsJob() {
+		return nil
+	}
+	s := tx.latest()
+	obs, maintenance := tx.observe(s), s.Maintenance()
+	for _, p := range s.PlacementsOf(app.Spec.Name) {
+		host := obs.Hosts[p.Host]
+		o := host.Copies[p.Key()]
+		stopped := host.HasRecentReport() && o.Generation == p.Generation && o.IsStopped()
+		ended := o.Completed(p.Generation) || o.GaveUp || p.Ended != nil
+		reboots := maintenance.Active() && maintenance.Host == p.Host
+		if (n == nil || p.N == *n) && stopped && !p.Stopped && !ended && !reboots {
+			keys = append(keys, p.Key())
+		}
+	}
+	return keys
 }
 
 // checkNotStopped refuses the restart of an app or copy that users have stopped, because it would start nothing. The restart
