@@ -15,14 +15,19 @@ var update = flag.Bool("update", false, "write the table of docs/troubles.md")
 
 func TestReferencePageMatchesTheCode(t *testing.T) {
 	const file, head = "../../docs/troubles.md", "| kind | level | text | remedy |\n---|---|---|---|\n"
-	table := head
+	table, remedyAbove := head, ""
 	for _, row := range Table {
 		level, remedy := string(row.Level), row.Advice
 		if row.Delay != 0 {
 			level += " after " + intent.Duration(row.Delay).String()
 		}
 		if row.Command != "" {
-			remedy += " `ganglion " + example(row.Command) + "`"
+			remedy = strings.TrimSpace(outputLabel.ReplaceAllString(remedy, "${1}See") + " `ganglion " + example(row.Command) + "`")
+		}
+		if remedy != remedyAbove {
+			remedyAbove = remedy
+		} else if row.Command != "" && !strings.HasPrefix(remedy, "See `") {
+			remedy = "As above."
 		}
 		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", row.Kind, level, example(row.Text), remedy)
 	}
@@ -39,6 +44,9 @@ func TestReferencePageMatchesTheCode(t *testing.T) {
 		t.Errorf("docs/troubles.md is not current (%v); run make docs", err)
 	}
 }
+
+// outputLabel matches the end of an advice that only says what its command prints. The table shortens that to "See".
+var outputLabel = regexp.MustCompile(`(^|\. )(See|Read|The|Its|Their|They|This) [^.,]*:$`)
 
 var placeholder = regexp.MustCompile(`\{[^}]*\}`)
 
