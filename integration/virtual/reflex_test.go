@@ -432,12 +432,12 @@ func TestRuleActsOnAJobWhoseRunsEndBeforeTheyAreReady(t *testing.T) {
 func TestRuleThatReturnsToAHostIgnoresItsRemovedCopies(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
 		m.Form()
-		app := App("web", 2)
+		app := Stubborn("web", 2, 5*time.Second)
 		app.Reflexes = []intent.Reflex{{Name: "fix", When: "check.failures > 3", Act: []intent.Action{{Op: "restart"}}}}
 		m.Apply(app)
 		m.AwaitReady(time.Minute, "web", 2)
 		typeCommand(m, 0, "", "scale", "web", "0")
-		Sleep(10 * time.Second)
+		Sleep(20 * time.Second)
 		typeCommand(m, 0, "", "scale", "web", "1")
 		Sleep(3 * time.Minute)
 		if _, refused := acts(t, m); len(refused) > 0 {
