@@ -91,17 +91,6 @@ func (e *Engine) forgetTargetIfNoValues(t Target) {
 	e.forgetTarget(t)
 }
 
-// hasKnownValue reports whether any variable of a target is known. The counts of its output have keys of their own.
-func (e *Engine) hasKnownValue(t Target) bool {
-	return e.variables.hasKnownValue(t) || t.Scope == ScopeCopy && slices.ContainsFunc(e.rules.list, func(s *ruleState) bool {
-		if s.rule.source.Output == "" {
-			return false
-		}
-		count := e.variables[variableKey{OutputMatches, s.rule.LogMatchKey(t)}]
-		return count != nil && count.value.Known()
-	})
-}
-
 // forgetTargetsWithoutValues frees memory by dropping the targets for which senses no longer report anything. It keeps those with
 // a running action. It reports whether it dropped any.
 func (e *Engine) forgetTargetsWithoutValues() bool {
@@ -117,4 +106,15 @@ func (e *Engine) forgetTargetsWithoutValues() bool {
 		}
 	}
 	return len(e.targets.known) < before
+}
+
+// hasKnownValue reports whether any variable of a target is known. The counts of its output have keys of their own.
+func (e *Engine) hasKnownValue(t Target) bool {
+	return e.variables.hasKnownValue(t) || t.Scope == ScopeCopy && slices.ContainsFunc(e.rules.list, func(s *ruleState) bool {
+		if s.rule.source.Output == "" {
+			return false
+		}
+		count := e.variables[variableKey{OutputMatches, s.rule.LogMatchKey(t)}]
+		return count != nil && count.value.Known()
+	})
 }
