@@ -199,7 +199,7 @@ func TestBlockedPortWarnings(t *testing.T) {
 		"box3": {"box3 cannot reach port 4222 (TCP) of box1: let its firewall pass what goes out to it"},
 		"box4": {
 			"box4 cannot be reached at port 7946 (UDP) from box1, box2: open it in its firewall",
-			"box4 cannot be reached at port 6222 (TCP) from box1, though from other hosts: check the firewalls between them",
+			"box4 cannot be reached at port 6222 (TCP) from box1, although other hosts reach it: check the firewalls between them",
 		},
 	}
 	if !reflect.DeepEqual(got, want) {

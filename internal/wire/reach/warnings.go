@@ -41,7 +41,7 @@ func describeFindings(list []Finding, portNumber func(string, Port) int) string 
 	case f.Out:
 		return fmt.Sprintf("%s cannot reach %s of %s: let its firewall pass what goes out to %s", f.Host, ports, names, pronoun)
 	case f.Some:
-		return fmt.Sprintf("%s cannot be reached at %s from %s, though from other hosts: check the firewalls between them", f.Host, ports, names)
+		return fmt.Sprintf("%s cannot be reached at %s from %s, although other hosts reach it: check the firewalls between them", f.Host, ports, names)
 	}
 	return fmt.Sprintf("%s cannot be reached at %s from %s: open %s in its firewall", f.Host, ports, names, pronoun)
 }
