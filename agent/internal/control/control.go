@@ -113,9 +113,8 @@ type Leader interface {
 	ObservationsOfApps(st *state.State, covers func(app string) bool) state.Observations
 	// Decision returns the last decision of this term, nil before the first.
 	Decision() *planner.Decision
-	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
-	// BrokenPaths returns the network paths that fail or that hosts avoid, by the host to which they lead.
-	BrokenPaths(members []gossip.Member, now time.Time) map[string][]api.BrokenPaths
+	// NetworkFaults returns the warnings about the network and the broken paths, by the host to which they lead.
+	NetworkFaults(members []gossip.Member, now time.Time) (warnings map[string][]string, paths map[string][]api.BrokenPaths)
 	// Addresses returns the floating addresses that a host holds, or that some host should hold.
 	Addresses(*state.State) []api.MeshAddress
 	// AskForPaths asks all hosts to check the given file system paths, which an app is about to mount. The results arrive in

@@ -51,7 +51,8 @@ func (ctl *Control) describeHosts(caller rights.Caller, st *state.State, withDat
 	}
 
 	all := ctl.pool.Members()
-	members, closed, broken := mesh.ByName(all), ctl.leader.ClosedPorts(all, now), ctl.leader.BrokenPaths(all, now)
+	members := mesh.ByName(all)
+	closed, broken := ctl.leader.NetworkFaults(all, now)
 	// The reports on copies matter only while hosts take turns, and most of the observations are about them.
 	obs := ctl.leader.ObservationsOfApps(st, func(string) bool { return false })
 	if st.Maintenance().Active() || planner.AreHostSettingsRollingOut(st, obs) {

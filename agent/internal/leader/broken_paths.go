@@ -11,13 +11,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/wire/reach"
 )
 
-// BrokenPaths returns the network paths that fail or that hosts avoid, by the host to which they lead.
-func (l *Leader) BrokenPaths(members []gossip.Member, now time.Time) map[string][]api.BrokenPaths {
+// NetworkFaults returns the faults of the network by the host to which they lead: a sentence for each closed port and broken
+// path, and the paths that fail or that hosts avoid.
+func (l *Leader) NetworkFaults(members []gossip.Member, now time.Time) (warnings map[string][]string, paths map[string][]api.BrokenPaths) {
+	findings, verdicts := l.ports.findingsToShow(members, now), l.reachability.Load()
+	warnings = closedPortWarnings(findings, members)
+	if node := l.cfg.Mesh.Raft.Node(); node != nil {
+		verdicts.addBrokenPathWarnings(warnings, node.State().Network().Port, &l.ports.missed, now)
+	}
+
 	var reports map[string][]reach.PathReport
-	if verdicts := l.reachability.Load(); verdicts != nil {
+	if verdicts != nil {
 		reports = verdicts.reports
 	}
-	return listBrokenPaths(reports, l.ports.findingsToShow(members, now))
+	return warnings, listBrokenPaths(reports, findings)
 }
 
 // listBrokenPaths merges the paths that hosts report, by the reporting host, with the findings of the regular probes. Each

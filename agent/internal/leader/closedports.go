@@ -146,10 +146,10 @@ func (c *closedPorts) findingsToShow(members []gossip.Member, now time.Time) []r
 	})
 }
 
-// warningsByHost describes the closed ports of each host.
-func (c *closedPorts) warningsByHost(members []gossip.Member, now time.Time) map[string][]string {
+// closedPortWarnings describes the closed ports of each host.
+func closedPortWarnings(findings []reach.Finding, members []gossip.Member) map[string][]string {
 	known := mesh.ByName(members)
-	findings := slices.DeleteFunc(c.findingsToShow(members, now), func(f reach.Finding) bool {
+	findings = slices.DeleteFunc(slices.Clone(findings), func(f reach.Finding) bool {
 		return f.Some && f.Port == reach.GossipUDP // UDP probes that fail from only some hosts may be ordinary packet loss
 	})
 	return reach.BlockedPortWarnings(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })

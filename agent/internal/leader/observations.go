@@ -148,13 +148,3 @@ func (l *Leader) Report(rep peerapi.Report) peerapi.ReportAck {
 	}
 	return ack
 }
-
-// ClosedPorts returns, by host, a sentence for each of its ports that is closed and for each broken network path to
-// it.
-func (l *Leader) ClosedPorts(members []gossip.Member, now time.Time) map[string][]string {
-	notes := l.ports.warningsByHost(members, now)
-	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		l.reachability.Load().addBrokenPathWarnings(notes, node.State().Network().Port, &l.ports.missed, now)
-	}
-	return notes
-}
