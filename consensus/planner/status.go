@@ -71,7 +71,8 @@ func (p *planner) describeApps(decision Decision, view *meshView) []topology.App
 		a.addRollbackRefusal(st)
 		p.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
-		st.Release = s.Project(a.Set).Latest().Release
+		release := s.Project(a.Set).Latest()
+		st.Release, st.FailsRelease = release.Release, a.FailsRelease(release)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), state.MissingDependencyWarnings(s, a.Spec)
 		a.addWorkersToStatus(st)

@@ -107,6 +107,11 @@ func TestRolloutsInABatchNeedWriterLevelAndSettleTheirRelease(t *testing.T) {
 		if w.Must(batch); w.State.Project("shop").Latest().Outcome != c.want {
 			t.Errorf("db is %s: the release is %+v, want %s", c.outcomeOfDB, w.State.Project("shop").Latest(), c.want)
 		}
+		for _, name := range []string{"cache", "db", "web"} {
+			if got := w.App(name).FailsRelease(w.State.Project("shop").Latest()); got != (name == "db" && c.want == ReleaseFailed) {
+				t.Errorf("db is %s: FailsRelease of %s is %v", c.outcomeOfDB, name, got)
+			}
+		}
 		if w.Must(batchOf(end("web", OutcomeDone), end("db", OutcomeDone))); w.State.Project("shop").Latest().Outcome != ReleaseDone {
 			t.Errorf("all apps are done: the release is %+v", w.State.Project("shop").Latest())
 		}

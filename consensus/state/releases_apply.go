@@ -276,6 +276,16 @@ func (s *State) outcomeOf(r StoredRelease) (outcome topology.ReleaseOutcome, rea
 	return outcome, ""
 }
 
+// FailsRelease reports whether r, the present release of the app's project, has failed because of this app.
+func (a App) FailsRelease(r StoredRelease) bool {
+	released, ok := r.Apps[a.Spec.Name]
+	if !ok || r.Outcome != topology.ReleaseFailed {
+		return false
+	}
+	outcome, _ := a.outcomeIn(r, released.Version)
+	return outcome == topology.ReleaseFailed
+}
+
 // outcomeIn judges an app that has the given version in r. The app is the zero App if it was deleted. If the rollout of a
 // secret has given it a later version meanwhile, that version counts.
 func (a App) outcomeIn(r StoredRelease, version string) (topology.ReleaseOutcome, string) {

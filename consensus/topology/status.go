@@ -47,6 +47,8 @@ type AppStatus struct {
 	ServiceName string `json:"service_name,omitempty"`
 	// Release is the present release of the app's project.
 	Release Release `json:"release,omitzero"`
+	// FailsRelease is set if that release has failed, and this app is a cause.
+	FailsRelease bool `json:"fails_release,omitempty"`
 	// AwaitsData is set while the app is stopped until apply --copy-data has copied its files.
 	AwaitsData bool `json:"awaits_data,omitempty"`
 
