@@ -28,6 +28,9 @@ type browser struct {
 
 	mu      sync.Mutex
 	console []string
+
+	// mayElect says that the mesh is real. During an election, a query gets a status of 5xx, and the page repeats it.
+	mayElect bool
 }
 
 // newBrowser fails the test at its end if the console has messages that nobody took.
@@ -107,9 +110,33 @@ func (b *browser) picture(name string) {
 func (b *browser) takeConsole() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.mayElect {
+		b.console = slices.DeleteFunc(b.console, hasStatus("5"))
+	}
 	text := strings.Join(b.console, "\n")
 	b.console = nil
 	return text
+}
+
+// hasStatus matches the browser's message about an answer whose status begins so.
+func hasStatus(status string) func(message string) bool {
+	return func(m string) bool {
+		return strings.HasPrefix(m, "Failed to load resource") && strings.Contains(m, "status of "+status)
+	}
+}
+
+// awaitRefusal waits until the console has an answer with a status, and removes all of them.
+func (b *browser) awaitRefusal(status string) {
+	b.Helper()
+	rig.Await(b, func() error {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if !slices.ContainsFunc(b.console, hasStatus(status)) {
+			return fmt.Errorf("want the status %s in the console: %q", status, b.console)
+		}
+		b.console = slices.DeleteFunc(b.console, hasStatus(status))
+		return nil
+	})
 }
 
 func run[T any](b *browser, action chromedp.Action[T]) T {
@@ -190,6 +217,45 @@ func (b *browser) click(within, label string) {
 			}
 		}
 		return fmt.Errorf("no button %q in %s:\n%s", label, within, b.text(within))
+	})
+}
+
+// awaitAgent waits until no action below an element waits for the agent, and returns the text of these actions.
+func (b *browser) awaitAgent(within string) (text string) {
+	b.Helper()
+	rig.Await(b, func() error {
+		text = eval[string](b, fmt.Sprintf("[...document.querySelectorAll(%q)].map((e) => e.innerText).join()", within+" .action"))
+		return shows(within, text, []string{"!Asking the agent"})
+	})
+	return text
+}
+
+// ask clicks the button of an action until its question opens. The query for a question may fail during an election.
+func (b *browser) ask(within, label string) {
+	b.Helper()
+	rig.Await(b, func() error {
+		b.click(within, label)
+		return shows(within, b.awaitAgent(within), []string{"Yes, "})
+	})
+}
+
+// act asks for an action, and says Yes to its questions. Like a user, it begins anew if the page says that nothing was
+// changed, which it does if a busy agent answers late. Each question must show its texts.
+func (b *browser) act(within, label string, questions ...[]string) {
+	b.Helper()
+	if len(questions) == 0 {
+		questions = [][]string{nil}
+	}
+	rig.Await(b, func() error {
+		b.ask(within, label)
+		for _, texts := range questions {
+			b.await(within, texts...)
+			b.click(within, "Yes")
+			if err := shows(within, b.awaitAgent(within), []string{"!Nothing was changed"}); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 

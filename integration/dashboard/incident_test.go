@@ -41,6 +41,7 @@ func TestDashboardIsTrueInAnIncident(t *testing.T) {
 	r.Start()
 	awaitVoters(t, r)
 	in := &incident{t: t, b: newBrowser(t), h1: r.Hosts[0], h2: r.Hosts[1]}
+	in.b.mayElect = true
 	in.input = in.h2.File("input", "")
 	apply(in.h1, app("svc", 1, "exec tail -n +1 -f "+in.input, onH2))
 
@@ -87,16 +88,22 @@ func (b *browser) awaitOutput(first, last int) {
 	})
 }
 
-// isGrey reports whether an element is drawn without colour.
-func (b *browser) isGrey(selector string) bool {
+// awaitGrey waits until an element is drawn without colour, or with it.
+func (b *browser) awaitGrey(selector string, want bool) {
 	b.Helper()
-	return eval[bool](b, fmt.Sprintf(`(function grey(e) {
+	isGrey := fmt.Sprintf(`(function grey(e) {
 		return Boolean(e) && (getComputedStyle(e).filter.includes('grayscale') || grey(e.parentElement));
-	})(document.querySelector(%q))`, selector))
+	})(document.querySelector(%q))`, selector)
+	rig.Await(b, func() error {
+		if eval[bool](b, isGrey) != want {
+			return fmt.Errorf("%s is grey: want %v", selector, want)
+		}
+		return nil
+	})
 }
 
 func (in *incident) loseTheAgent() {
-	b, t := in.b, in.t
+	b := in.b
 	b.click("#apps", "svc/0")
 	b.await("dialog", "It has written nothing yet.")
 	in.print(10)
@@ -112,9 +119,7 @@ func (in *incident) loseTheAgent() {
 	second.await("main", "Not live: these sections")
 	second.picture("lost")
 	for _, part := range []string{"#apps .mark", "#hosts .mark", "#hosts .role", "#story li", "dialog .mark"} {
-		if !b.isGrey(part) {
-			t.Errorf("%s looks live without the agent", part)
-		}
+		b.awaitGrey(part, true)
 	}
 	second.click("#apps", "svc/0")
 	second.await("dialog", "The output has not been read yet.", "!written nothing")
@@ -128,9 +133,7 @@ func (in *incident) loseTheAgent() {
 	second.awaitOutput(111, 310)
 	second.await("dialog .lines", "svc/0")
 	second.closeTab()
-	if b.isGrey("#hosts .mark") {
-		t.Error("the hosts look stale after the agent's return")
-	}
+	b.awaitGrey("#hosts .mark", false)
 
 	in.h2.Kill()
 	in.print(5)
@@ -184,16 +187,12 @@ func (in *incident) stopAndStart() {
 	b.await("dialog .advice", "Stop svc/0?", "Yes, stop", "!Start")
 	b.picture("question")
 	b.click("dialog", "Cancel")
-	b.click("dialog", "Start")
-	b.await("dialog", "Start all of svc?")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Start", []string{"Start all of svc?"})
 	b.await("dialog dl", "ready")
 
-	b.click("dialog", "Stop")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Stop")
 	b.await("#troubles", "The only app is stopped.", "!may be lost")
-	b.click("dialog", "Start")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Start")
 	b.await("dialog dl", "ready")
 	b.closePanel()
 
@@ -201,8 +200,7 @@ func (in *incident) stopAndStart() {
 	apply(in.h1, "app \"report\" {\nschedule = \"0 0 29 2 *\"\nrun { command = [\"/bin/true\"] }\n}\n")
 	in.h1.Must("stop", "report")
 	b.click("#apps", "report/0")
-	b.click("dialog", "Start")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Start")
 	b.await("#troubles", "Both apps are well.")
 	b.closePanel()
 }
@@ -222,7 +220,7 @@ func (in *incident) rollBack() {
 	first := deploy("first")
 	deploy("second")
 	b.click("#apps", "web/0")
-	b.click("dialog", "Roll back")
+	b.ask("dialog", "Roll back")
 	b.await("dialog", "Roll all of web back to version "+first+"?")
 	third := deploy("third") // now the default of a rollback is the second version
 	b.await("dialog dl", third)

@@ -71,6 +71,17 @@ func status(t testing.TB, h *rig.Host, name string) (st topology.AppStatus) {
 	return st
 }
 
+// awaitVersion waits until an app has a version and three ready copies. A new leader does not know at once that they are ready.
+func awaitVersion(t testing.TB, h *rig.Host, name, version string) {
+	t.Helper()
+	rig.Await(t, func() error {
+		if st := status(t, h, name); st.Version != version || st.Ready != 3 {
+			return fmt.Errorf("want three ready copies of version %s: %+v", version, st)
+		}
+		return nil
+	})
+}
+
 // ui is a running ganglion ui.
 type ui struct {
 	url string // the first one that it printed

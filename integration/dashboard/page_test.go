@@ -24,6 +24,7 @@ func TestDashboardUpdatesWithoutReload(t *testing.T) {
 	r.Start()
 	awaitVoters(t, r)
 	b := newBrowser(t)
+	b.mayElect = true
 	b.open(startUI(t, at(h1.Socket()), "--write").url)
 	b.await("#troubles", "No app is declared.")
 	eval[bool](b, "window.sameDocument = true")
@@ -38,8 +39,7 @@ func TestDashboardUpdatesWithoutReload(t *testing.T) {
 
 	h1.Must("freeze")
 	b.await("#troubles", "The mesh is frozen.")
-	b.click("#troubles", "Thaw")
-	b.click("#troubles", "Yes")
+	b.act("#troubles", "Thaw")
 	b.await("#troubles", "!frozen")
 
 	apply(h1, app("db", 1, goodScript, "volume \"data\" {}\nplace { require = [\"disk == 'big'\"] }"))
@@ -60,6 +60,7 @@ func TestDashboardUpdatesWithoutReload(t *testing.T) {
 	h2.Crash()
 	b.await("#troubles", "No leader: 2 of 3 voters are lost (h2, h3).", "ganglion recover --lost h2,h3")
 	b.await("#apps", "as the reachable hosts know them")
+	b.awaitGrey("#mesh", true)
 	h1.Kill()
 	b.await("#troubles", "The agent does not answer.")
 	h2.Reboot()
@@ -76,23 +77,25 @@ func TestDashboardUpdatesWithoutReload(t *testing.T) {
 
 // killCopy kills a copy, and looks at it in its panel.
 func killCopy(t *testing.T, b *browser, h *rig.Host) {
-	syscall.Kill(status(t, h, "web").Copies[1].Pid, syscall.SIGKILL)
+	rig.Await(t, func() error {
+		copies := status(t, h, "web").Copies
+		if len(copies) < 2 || copies[1].Pid == 0 { // a new leader has no report yet
+			return fmt.Errorf("web/1 has no process: %+v", copies)
+		}
+		return syscall.Kill(copies[1].Pid, syscall.SIGKILL)
+	})
 	b.await("#troubles", "web/1 exited and was restarted", "was killed by SIGKILL")
 	b.click("#apps", "web")
 	b.await("#story", "of app web", "was killed by SIGKILL", "!mail/0")
 
 	b.click("#apps", "web/1")
 	b.await("dialog", "listening\nlistening", "1 in the last hour", "web/1 was restarted")
-	b.click("dialog", "Restart")
-	b.await("dialog", "Restart web/1?")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Restart", []string{"Restart web/1?"})
 	b.await("dialog", "The mesh has accepted it.", "listening\nlistening\nlistening")
 	b.await("#apps", "!rolling")
-	b.click("dialog", "Stop")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Stop")
 	b.await("dialog dl", "stopped")
-	b.click("dialog", "Start")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Start")
 	b.await("dialog dl", "ready")
 	b.press(kb.Escape)
 	b.await("main", "!Restarts", "Both apps are well.")
@@ -105,13 +108,9 @@ func holdVersion(t *testing.T, b *browser, h *rig.Host) {
 	bad := status(t, h, "web").Version
 	b.await("#troubles", "Version "+bad+" of web failed and is held", "ganglion rollback web")
 	b.await("#troubles pre", "reading shop.conf", "Error: <b>db_url</b> is not set")
-	b.click("#troubles", "Roll back")
-	b.await("#troubles", "Roll web back to version "+good+"?")
-	b.click("#troubles", "Yes")
+	b.act("#troubles", "Roll back", []string{"Roll web back to version " + good + "?"})
 	b.await("#troubles", "Both apps are well.", "!is held")
-	if st := status(t, h, "web"); st.Version != good || st.Ready != 3 {
-		t.Errorf("after the rollback: %+v", st)
-	}
+	awaitVersion(t, h, "web", good)
 }
 
 func TestDashboardAsksBeforeARollbackHidesFilesFromAnApp(t *testing.T) {
@@ -119,17 +118,19 @@ func TestDashboardAsksBeforeARollbackHidesFilesFromAnApp(t *testing.T) {
 	agent, b := newFaultyAgent(t, 3, 1), newBrowser(t)
 	b.open(startUI(t, at(agent.socket), "--write").url)
 	b.click("#apps", "app-0/0")
-	b.click("dialog", "Roll back")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Roll back")
 	b.await("dialog", "app-0 would no longer see its files in /srv/data.")
 	if got := agent.changes(); len(got) > 0 {
 		t.Fatalf("before the consent, the agent took %v", got)
 	}
-	b.click("dialog", "Yes")
+	b.awaitRefusal("409")
+	b.click("dialog", "Cancel")
+	b.act("dialog", "Roll back", nil, []string{"would no longer see"})
 	b.await("dialog", "The mesh has accepted it.")
+	b.awaitRefusal("409")
 	b.leave()
-	if console := b.takeConsole(); !strings.Contains(console, "409") || len(agent.changes()) != 1 {
-		t.Errorf("the agent took %v, and the console has %q", agent.changes(), console)
+	if got := agent.changes(); len(got) != 1 {
+		t.Errorf("the agent took %v", got)
 	}
 }
 

@@ -70,7 +70,7 @@ func TestScreenshotsOfTheDashboardAreGenerated(t *testing.T) {
 	r.Hosts[1].CutFrom(r.Hosts[2:])
 	b.await("#mesh", "The path between h2 and h3 is cut.")
 	b.click("#releases", "store")
-	b.await("#releases", "Release 2 broke the app shop.", "Return to 1")
+	b.await("#releases", "Release 2 failed because of the app shop.", "Return to 1")
 
 	// shoot draws the page from the top of one element to the bottom of another.
 	shoot := func(name, from, to string) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -57,6 +58,10 @@ func (a *faultyAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			<-resumed
 		}
 	}
+	if r.URL.Path == "/v1/reflexes/hosts" { // as an agent of release 0.6 does
+		w.WriteHeader(http.StatusMethodNotAllowed)
+		return
+	}
 	if strings.HasSuffix(r.URL.Path, "/history") {
 		json.NewEncoder(w).Encode([]api.AppVersion{{Version: "0123456789ab", Outcome: "done", Current: true}, {Version: "ba9876543210", Outcome: "done"}})
 		return
@@ -64,7 +69,7 @@ func (a *faultyAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.simulation.ServeHTTP(w, r)
 }
 
-func TestDashboardWorksInTwentyTabsAndWithAnAgentThatHangs(t *testing.T) {
+func TestDashboardWorksInEightTabsAndWithAnAgentThatHangs(t *testing.T) {
 	t.Parallel()
 	agent, b := newFaultyAgent(t, 3, 2), newBrowser(t)
 	login := startUI(t, at(agent.socket), "--write").url
@@ -75,7 +80,7 @@ func TestDashboardWorksInTwentyTabsAndWithAnAgentThatHangs(t *testing.T) {
 	b.open(login)
 	b.await("#apps", "app-0")
 	tabs := []*browser{b}
-	for len(tabs) < 20 {
+	for len(tabs) < 8 { // a browser has six connections
 		tabs = append(tabs, b.newTab(url))
 	}
 	for _, tab := range tabs {
@@ -85,8 +90,7 @@ func TestDashboardWorksInTwentyTabsAndWithAnAgentThatHangs(t *testing.T) {
 	if slices.ContainsFunc(tabs, func(tab *browser) bool { return eval[bool](tab, "document.hidden") }) {
 		t.Error("a tab is hidden, and so has ended its output")
 	}
-	b.click("dialog", "Stop")
-	b.click("dialog", "Yes")
+	b.act("dialog", "Stop")
 	b.await("dialog", "The mesh has accepted it.")
 	agent.hang("")
 	agent.lose(2)
@@ -99,7 +103,7 @@ func TestDashboardWorksInTwentyTabsAndWithAnAgentThatHangs(t *testing.T) {
 	}
 
 	agent.hang("/")
-	b.click("dialog", "Restart")
+	b.ask("dialog", "Restart")
 	b.click("dialog", "Yes")
 	b.await("dialog", "Nothing was changed: no answer came in time.")
 	agent.hang("")
@@ -114,16 +118,22 @@ func TestDashboardWorksInTwentyTabsAndWithAnAgentThatHangs(t *testing.T) {
 func TestDashboardShowsOnlyWhatItHasRead(t *testing.T) {
 	t.Parallel()
 	agent, b := newFaultyAgent(t, 12, 12), newBrowser(t)
-	login := startUI(t, at(agent.socket)).url
+	agent.rules = []api.Reflex{{Name: "leak"}}
+	u := startUI(t, at(agent.socket))
 	agent.hang("/")
-	b.open(login)
+	b.open(u.url)
 	b.await("main", "The agent does not answer.", "Nothing has been read from the agent yet.", "!Hosts", "!Apps 0", "!Nothing has happened")
 	b.picture("unread")
 	agent.hang("/v1/events")
 	b.await("#hosts", "Hosts 12")
 	b.await("#story", "The events have not been read yet.")
+	b.click("#reflexes", "leak")
+	b.await("#reflexes", "The events have not been read yet.", "upgrade it")
 	agent.hang("")
 	b.await("#story", "Host h12 is suspect")
+	b.await("#reflexes", "None in the last hour.")
+	b.click("#reflexes", "leak")
+	b.await("#reflexes", "!Last actions")
 
 	// The story of an app never has the events of others, not even until its own have arrived.
 	eval[bool](b, `new MutationObserver(() => {
@@ -140,6 +150,25 @@ func TestDashboardShowsOnlyWhatItHasRead(t *testing.T) {
 	b.await("#apps tbody", "app-11", "!app-0")
 	run(b, chromedp.SendKeys(chromedp.CSS("#hosts input"), "app-11/0"))
 	b.await("#hosts .hosts", "h10", "!h11")
+
+	checkSuspendedCommandShows(b, u, agent)
+	b.leave()
+	b.dropFailedRequests()
+}
+
+// checkSuspendedCommandShows suspends ganglion ui as ^Z does. It fires the page's timers for silence, to spare their minute.
+func checkSuspendedCommandShows(b *browser, u *ui, agent *faultyAgent) {
+	eval[bool](b, `window.deadlines = [];
+		window.setTimeout = ((real) => (f, ms) => (ms === 60000 && deadlines.push(f), real(f, ms)))(setTimeout), true`)
+	agent.lose(2)
+	b.await("#troubles", "Host h3 is lost.")
+
+	u.cmd.Process.Signal(syscall.SIGSTOP)
+	defer u.cmd.Process.Signal(syscall.SIGCONT)
+	eval[bool](b, "deadlines.forEach((f) => f()), true")
+	b.await("main", "This page is not live", "may be out of date")
+	u.cmd.Process.Signal(syscall.SIGCONT)
+	b.await("main", "!This page is not live", "Host h3 is lost.")
 }
 
 func checkFocusStaysClearOfWhatIf(b *browser) {

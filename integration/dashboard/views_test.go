@@ -3,7 +3,6 @@ package dashboard
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -14,6 +13,7 @@ func TestDashboardNamesThePathTheRuleAndTheRelease(t *testing.T) {
 	t.Parallel()
 	r, b := newMesh(t, 3), newBrowser(t)
 	h1 := r.Hosts[0]
+	b.mayElect = true
 	b.open(startUI(t, at(h1.Socket()), "--write").url)
 	b.await("#mesh", "No host reports a broken path.")
 	b.await("nav", "Mesh", "!Reflexes", "!Releases")
@@ -34,29 +34,26 @@ func breakAReleaseAndReturn(t *testing.T, b *browser, h *rig.Host) {
 	good := status(t, h, "web").Version
 	b.await("#releases", "shop", "release 1 done: the first shop")
 	b.click("#releases", "shop")
-	b.await("#releases .opened", "1 done", " by ", "!Return to")
+	b.await("#releases .opened", "Release 1 done", " by ", "!Return to")
 
 	apply(h, project(badScript, 2), "--set", "shop", "--note", "a <b>bold</b> change", "--detach")
-	b.await("#releases", "Release 2 broke the app web.", "2 failed a <b>bold</b> change")
-	bad := status(t, h, "web").Version
-	b.click("#releases", "Return to 1")
-	b.await("#releases .action", "Return shop to release 1?", "App web goes back from version "+bad+" to version "+good,
-		"job migrate keeps its new version", "Risk: job migrate has changed since that release")
+	b.await("#releases", "Release 2 failed because of the app web.", "Release 2 failed a <b>bold</b> change")
+
+	// Yes does only what the question has listed.
+	b.ask("#releases", "Return to 1")
+	apply(h, project("true; "+badScript, 2), "--set", "shop", "--detach")
+	b.await("#releases", "Release 3 failed because of the app web.")
+	b.click("#releases", "Yes")
+	b.await("#releases", "Nothing was changed")
 
 	// The risk needs its own consent, as in ganglion rollback --to.
-	b.click("#releases", "Yes")
-	b.await("#releases .action", "may have migrated data", "Go on?")
-	if got := status(t, h, "web").Version; got != bad {
-		t.Errorf("before the consent, web has the version %s", got)
-	}
-	b.click("#releases", "Yes")
-	b.await("#releases", "release 3 done: rollback to 1: the first shop", "2 failed", "!broke")
-	if st := status(t, h, "web"); st.Version != good || st.Ready != 3 {
-		t.Errorf("after the rollback: %+v", st)
-	}
-	if console := b.takeConsole(); strings.Count(console, "409") != 1 || strings.Contains(console, "\n") {
-		t.Errorf("want only the refusal in the console, got %q", console)
-	}
+	b.act("#releases", "Return to 1", []string{
+		"Return shop to release 1?", "App web goes back from version " + status(t, h, "web").Version + " to version " + good,
+		"job migrate keeps its new version", "Risk: job migrate has changed since that release",
+	}, []string{"may have migrated data", "Go on?", "!Release 4"})
+	b.await("#releases", "release 4 done: rollback to 1: the first shop", "Release 2 failed", "!because of")
+	awaitVersion(t, h, "web", good)
+	b.awaitRefusal("409")
 }
 
 func letARuleActAndBlockIt(t *testing.T, b *browser, r *rig.Rig) {
@@ -88,14 +85,22 @@ reflex "patient" {
 	})
 }
 
+// cutAPath cuts the path between the two followers. If one of them is elected meanwhile, it begins anew.
 func cutAPath(b *browser, r *rig.Rig) {
-	leader := r.Leader()
-	others := slices.DeleteFunc(slices.Clone(r.Hosts), func(h *rig.Host) bool { return h == leader })
-	others[0].CutFrom(others[1:])
-	b.await("#mesh", "The leader is "+leader.Name+",", "The path between "+others[0].Name+" and "+others[1].Name+" is cut.")
-	if word := eval[string](b, "document.querySelector('.map .word')?.textContent ?? ''"); word != "cut" {
-		b.Errorf("the line of the path says %q", word)
+	for shown := false; !shown; {
+		leader := r.Leader()
+		others := slices.DeleteFunc(slices.Clone(r.Hosts), func(h *rig.Host) bool { return h == leader })
+		others[0].CutFrom(others[1:])
+		want := []string{"The leader is " + leader.Name + ",", "The path between " + others[0].Name + " and " + others[1].Name + " is cut.", "<cut>"}
+		rig.Await(b, func() error {
+			words := eval[string](b, "[...document.querySelectorAll('.map .word')].map((e) => `<${e.textContent}>`).join()")
+			err := shows("#mesh", b.text("#mesh")+words, want)
+			if shown = err == nil; !shown && r.Leader() != leader {
+				return nil
+			}
+			return err
+		})
+		others[0].Rejoin()
 	}
-	others[0].Rejoin()
 	b.await("#mesh", "No host reports a broken path.", "!is cut")
 }

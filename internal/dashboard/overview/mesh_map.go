@@ -20,6 +20,8 @@ const (
 	maxMapLines = 30
 	zoneLabel   = "zone"
 	roleLeader  = "leader"
+
+	networkProblem = "network problem"
 )
 
 // MeshMap is the picture of the mesh: a ring of places, with hosts on them and broken paths between them. The place of a
@@ -104,7 +106,7 @@ func (b *mapBuilder) faultOf(h api.Host) (string, troubles.Level) {
 	case h.Status == hostSuspect:
 		return hostSuspect, troubles.Warning
 	case b.pathCounts[h.Name] == 0 && slices.ContainsFunc(h.Notes, func(n api.Note) bool { return n.Kind == troubles.HostNetwork }):
-		return "hard to reach", troubles.Warning
+		return networkProblem, troubles.Warning
 	}
 	return "", troubles.Well
 }
@@ -219,8 +221,11 @@ func (b *mapBuilder) describeHosts(hosts []api.Host) (lines []MapLine) {
 		}
 	}
 	for _, fault := range slices.Sorted(maps.Keys(names)) {
-		text := phrase.FormatHostList(names[fault]) + phrase.Plural(len(names[fault]), " is ", " are ") + fault + "."
-		lines = append(lines, MapLine{Level: levels[fault], Text: text})
+		verb := phrase.Plural(len(names[fault]), " is ", " are ")
+		if fault == networkProblem {
+			verb = phrase.Plural(len(names[fault]), " has a ", " have a ")
+		}
+		lines = append(lines, MapLine{Level: levels[fault], Text: phrase.FormatHostList(names[fault]) + verb + fault + "."})
 	}
 	return lines
 }
@@ -236,6 +241,8 @@ func summarizeMap(in Input, paths, faults int) string {
 		return "The leader was " + leader + "." + unknown
 	case paths > 0:
 		return "The leader is " + leader + ", and " + phrase.Count(paths, "path is", "paths are") + " cut or avoided."
+	case faults == 0 && slices.ContainsFunc(in.Hosts, func(h api.Host) bool { return h.Worker }):
+		return "The leader is " + leader + ". It knows of no broken path, but it ignores the paths that workers report."
 	case faults == 0 && len(in.Hosts) > 1:
 		return "The leader is " + leader + ". No host reports a broken path."
 	default:

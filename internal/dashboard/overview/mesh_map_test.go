@@ -67,7 +67,10 @@ func TestThePictureNamesEachFault(t *testing.T) {
 		}, "h1 leader|h2|h3 lost|The leader is h1.|Host h3 is lost."},
 		"a fault of the network without a path, as from a leader of 0.6": {2, func(in *Input) {
 			in.Hosts[1].Notes = []api.Note{{Kind: troubles.HostNetwork}}
-		}, "h1 leader|h2 hard to reach|The leader is h1.|Host h2 is hard to reach."},
+		}, "h1 leader|h2 network problem|The leader is h1.|Host h2 has a network problem."},
+		"a worker": {2, func(in *Input) {
+			in.Hosts[1].Worker = true
+		}, "h1 leader|h2|The leader is h1. It knows of no broken path, but it ignores the paths that workers report."},
 		"no leader": {2, func(in *Input) {
 			in.Fault, in.Hosts[0].Role = &troubles.Fault{NoLeader: true}, "voter"
 		}, "h1|h2|No leader answers. The present state of the paths is not known."},

@@ -18,7 +18,7 @@ import (
 type Project struct {
 	Name    string  `json:"name"`
 	Present Release `json:"present"`         // without Applied, By and Why, which the status of apps lacks
-	Broke   string  `json:"broke,omitempty"` // a sentence that names the apps whose version has failed in that release
+	Cause   string  `json:"cause,omitempty"` // a sentence that names the apps because of which that release has failed
 }
 
 // Release is one release of a project.
@@ -50,21 +50,21 @@ func newRelease(r topology.Release) Release {
 
 // buildProjects returns the projects that have a release.
 func buildProjects(in Input) (out []Project) {
-	present, broken := map[string]topology.Release{}, map[string][]string{}
+	present, failing := map[string]topology.Release{}, map[string][]string{}
 	for _, st := range in.Apps {
 		if st.Release.Number == 0 {
 			continue
 		}
 		present[st.Set] = st.Release
-		if _, failed := troubles.FailureOf(st); st.Release.Outcome == topology.ReleaseFailed && (failed || st.FailedRuns > 0 && st.Next.IsZero()) {
-			broken[st.Set] = append(broken[st.Set], st.App)
+		if st.FailsRelease {
+			failing[st.Set] = append(failing[st.Set], st.App)
 		}
 	}
 
 	for name, release := range present {
 		p := Project{Name: name, Present: newRelease(release)}
-		if apps := broken[name]; len(apps) > 0 {
-			p.Broke = fmt.Sprintf("Release %d broke %s %s.", release.Number, phrase.Plural(len(apps), "the app", "the apps"), phrase.List(apps))
+		if apps := failing[name]; len(apps) > 0 {
+			p.Cause = fmt.Sprintf("Release %d failed because of %s %s.", release.Number, phrase.Plural(len(apps), "the app", "the apps"), phrase.List(apps))
 		}
 		out = append(out, p)
 	}

@@ -10,19 +10,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestAProjectNamesTheAppsThatItsReleaseBroke(t *testing.T) {
+func TestAProjectNamesTheAppsThatFailItsRelease(t *testing.T) {
 	in := wellMesh(3, 4)
 	failed := topology.Release{Number: 7, Note: "new search", Outcome: topology.ReleaseFailed}
 	in.Apps[0].Set, in.Apps[0].Release = "blog", topology.Release{Number: 3, Note: "first", RollbackTo: 1, Outcome: topology.ReleaseDone}
 	in.Apps[1].Set, in.Apps[1].Release = "shop", failed
-	in.Apps[2].Set, in.Apps[2].Release, in.Apps[2].State, in.Apps[2].Rollout.Reason = "shop", failed, topology.AppHeld, "a2/0 exited"
+	in.Apps[1].Rollout.Failed, in.Apps[1].Rollout.Reason = "0123456789ab", "a1/0 exited in an earlier release"
+	in.Apps[2].Set, in.Apps[2].Release, in.Apps[2].FailsRelease = "shop", failed, true
 	in.Apps[3].Set = "without-releases"
 
 	var got []string
 	for _, p := range Build(in, now).Projects {
-		got = append(got, fmt.Sprint(p.Name, "|", p.Present.Level, "|", p.Present.Note, "|", p.Broke))
+		got = append(got, fmt.Sprint(p.Name, "|", p.Present.Level, "|", p.Present.Note, "|", p.Cause))
 	}
-	if want := "[shop|warning|new search|Release 7 broke the app a2. blog|well|rollback to 1: first|]"; fmt.Sprint(got) != want {
+	if want := "[shop|warning|new search|Release 7 failed because of the app a2. blog|well|rollback to 1: first|]"; fmt.Sprint(got) != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -35,11 +35,19 @@ type RuleActivity string
 
 // The activities, as they stand before "on HOST".
 const (
-	RuleIsBlocked RuleActivity = "is blocked"
-	RuleActs      RuleActivity = "acts"    // an action is under way, or has ended and its effect is not known yet
-	RuleHolds     RuleActivity = "holds"   // the condition holds, but not for long enough, or the rule only observes
-	RuleWatches   RuleActivity = "watches" // the condition does not hold
+	RuleIsBlocked    RuleActivity = "is blocked"
+	RuleCannotWork   RuleActivity = "cannot work"   // the host lacks the target, or cannot compile the rule or take its action
+	RuleCannotDecide RuleActivity = "cannot decide" // the value of the condition is not known
+	RuleActs         RuleActivity = "acts"          // an action is under way, or has ended and its effect is not known yet
+	RuleHolds        RuleActivity = "holds"         // the condition holds, but not for long enough, or the rule only observes
+	RuleWatches      RuleActivity = "watches"       // the condition does not hold
 )
+
+// ruleActivities has the most urgent activity first.
+var ruleActivities = []RuleActivity{RuleIsBlocked, RuleCannotWork, RuleCannotDecide, RuleActs, RuleHolds, RuleWatches}
+
+// truthUnknown is the api.ReflexTarget.Truth of a condition that is neither true nor false.
+const truthUnknown = "unknown"
 
 // DescribeRuleStates puts the answers of the hosts about one rule into words.
 func DescribeRuleStates(rule string, answer api.ReflexesOfHosts) RuleStates {
@@ -51,7 +59,7 @@ func DescribeRuleStates(rule string, answer api.ReflexesOfHosts) RuleStates {
 				continue
 			}
 			if r.Error != "" && len(r.Targets) == 0 {
-				out.Targets = append(out.Targets, TargetState{Host: h.Host, State: RuleIsBlocked, Level: troubles.Warning, Why: r.Error})
+				out.Targets = append(out.Targets, TargetState{Host: h.Host, State: RuleCannotWork, Level: troubles.Warning, Why: r.Error})
 			}
 			for _, t := range r.Targets {
 				out.Targets = append(out.Targets, newTargetState(h.Host, r, t))
@@ -59,11 +67,10 @@ func DescribeRuleStates(rule string, answer api.ReflexesOfHosts) RuleStates {
 		}
 	}
 
-	order := []RuleActivity{RuleIsBlocked, RuleActs, RuleHolds, RuleWatches}
 	slices.SortStableFunc(out.Targets, func(a, b TargetState) int {
-		return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), phrase.CompareNames(a.Host, b.Host))
+		return cmp.Or(slices.Index(ruleActivities, a.State)-slices.Index(ruleActivities, b.State), phrase.CompareNames(a.Host, b.Host))
 	})
-	for _, activity := range order {
+	for _, activity := range ruleActivities {
 		var hosts []string
 		for _, t := range out.Targets {
 			if t.State == activity {
@@ -84,12 +91,16 @@ func DescribeRuleStates(rule string, answer api.ReflexesOfHosts) RuleStates {
 }
 
 func newTargetState(host string, r api.LocalReflex, t api.ReflexTarget) TargetState {
-	s := TargetState{Host: host, State: RuleIsBlocked, Level: troubles.Warning, Why: cmp.Or(t.Why, r.Error)}
+	s := TargetState{Host: host, State: RuleIsBlocked, Level: troubles.Warning, Why: t.Why}
 	if !isWholeHost(t.Target) {
 		s.Target = t.Target
 	}
 	is := func(state reflexes.State) bool { return t.State == state.String() }
 	switch {
+	case r.Error != "":
+		s.State, s.Why = RuleCannotWork, r.Error
+	case t.Truth == truthUnknown && (is(reflexes.StateInactive) || is(reflexes.StatePending)):
+		s.State, s.Why = RuleCannotDecide, cmp.Or(s.Why, "the value of its condition is not known")
 	case is(reflexes.StateInactive):
 		s.State, s.Level = RuleWatches, troubles.Well
 	case is(reflexes.StatePending):

@@ -38,21 +38,22 @@ func buildRules(in Input) (out []Rule) {
 	if len(in.Rules) == 0 {
 		return nil
 	}
-	watchers, stuck := hostsByApp(in), stuckRules(in.Hosts)
+	hosts, stuck := hostsByApp(in), stuckRules(in.Hosts)
 	for _, declared := range in.Rules {
+		name := admit.RuleName(declared.Name, declared.App)
+		watchers := watchersOf(declared, hosts, stuck[name])
 		r := Rule{
-			Name: admit.RuleName(declared.Name, declared.App), Level: troubles.Well, When: declared.When, Act: strings.Join(declared.Act, ", "),
+			Name: name, Level: troubles.Well, When: declared.When, Act: strings.Join(declared.Act, ", "),
 			Watches: describeWatchers(declared, watchers), Stage: declared.Stage,
 		}
 		if declared.Declared.For != 0 {
 			r.When += " for " + declared.Declared.For.String()
 		}
 
-		// A block may last for longer than the events reach back. The hosts then still report it.
+		// A rule outside of any app goes to every host, including those that lack its target.
 		r.Outcomes, r.Recent = in.RuleLog.describe(r.Name)
-		if line, ok := stuck[r.Name]; ok && (len(r.Outcomes) == 0 || r.Outcomes[0].Level != troubles.Warning) {
-			r.Outcomes = slices.Insert(r.Outcomes, 0, line)
-		}
+		r.Outcomes = append(stuck[name].lines(declared.App == "" && len(watchers) > 0), r.Outcomes...)
+		slices.SortStableFunc(r.Outcomes, func(a, b RuleLine) int { return a.Level.Compare(b.Level) })
 		if len(r.Outcomes) > 0 {
 			r.Level = r.Outcomes[0].Level
 		}
@@ -84,15 +85,21 @@ func hostsByApp(in Input) map[string][]string {
 	return byApp
 }
 
-func describeWatchers(r api.Reflex, hostsByApp map[string][]string) string {
-	app, verb := r.App, "watches"
+// watchersOf returns the hosts that have a rule and can work with it.
+func watchersOf(r api.Reflex, hostsByApp map[string][]string, stuck stuckRule) []string {
+	app := r.App
 	if scope, name, _ := strings.Cut(r.Scope, ":"); app == "" && name != "*" && (scope == reflexes.ScopeCopy.String() || scope == reflexes.ScopeApp.String()) {
 		app = name
 	}
+	return slices.DeleteFunc(slices.Clone(hostsByApp[app]), func(host string) bool { return slices.Contains(stuck[RuleCannotWork].names, host) })
+}
+
+func describeWatchers(r api.Reflex, hosts []string) string {
+	verb := "watches"
 	if r.Mode == intent.ModeObserve {
 		verb = "only observes"
 	}
-	switch hosts := hostsByApp[app]; {
+	switch {
 	case len(hosts) == 0:
 		return verb + " on no host"
 	case len(hosts) > phrase.MaxListed:
@@ -102,18 +109,51 @@ func describeWatchers(r api.Reflex, hostsByApp map[string][]string) string {
 	}
 }
 
-// stuckRules returns a line for each rule that hosts report as blocked, or as having given up.
-func stuckRules(hosts []api.Host) map[string]RuleLine {
-	where, lines := map[string][]string{}, map[string]RuleLine{}
+// stuckRule is what the hosts report now about a rule that cannot do its work.
+type stuckRule map[RuleActivity]stuckHosts
+
+// stuckHosts are the hosts on which a rule is stuck in the same way, with the reason of the last one.
+type stuckHosts struct {
+	names []string
+	why   string
+}
+
+var activityOfTrouble = map[reflexes.TroubleState]RuleActivity{
+	reflexes.TroubleBlocked: RuleIsBlocked, reflexes.TroubleGaveUp: RuleIsBlocked, reflexes.TroubleCommonCause: RuleIsBlocked,
+	reflexes.TroubleUnable: RuleCannotWork, reflexes.TroubleBlind: RuleCannotDecide,
+}
+
+// stuckRules returns the stuck rules by name.
+func stuckRules(hosts []api.Host) map[string]stuckRule {
+	out := map[string]stuckRule{}
 	for _, h := range hosts {
 		for _, t := range h.Reflexes {
 			rule := admit.RuleName(t.Reflex, t.App)
-			isStuck := t.State == reflexes.TroubleBlocked || t.State == reflexes.TroubleGaveUp || t.State == reflexes.TroubleCommonCause
-			if isStuck && h.Status != hostFailed && !slices.Contains(where[rule], h.Name) {
-				where[rule] = append(where[rule], h.Name)
-				lines[rule] = RuleLine{Level: troubles.Warning, Text: "is blocked on " + phrase.List(where[rule]), Detail: t.Why}
+			activity, isStuck := activityOfTrouble[t.State]
+			names := out[rule][activity].names
+			if !isStuck || h.Status == hostFailed || slices.Contains(names, h.Name) {
+				continue
 			}
+			if out[rule] == nil {
+				out[rule] = stuckRule{}
+			}
+			out[rule][activity] = stuckHosts{append(names, h.Name), t.Why}
 		}
 	}
-	return lines
+	return out
+}
+
+// lines returns one line for each way in which the rule is stuck. mayLackTarget says that it is normal if some hosts have
+// nothing for the rule to watch.
+func (s stuckRule) lines(mayLackTarget bool) (out []RuleLine) {
+	for _, activity := range ruleActivities {
+		if hosts, ok := s[activity]; ok {
+			line := RuleLine{Level: troubles.Warning, Text: string(activity) + " on " + phrase.List(hosts.names), Detail: hosts.why}
+			if activity == RuleCannotWork && mayLackTarget {
+				line.Level = troubles.Notice
+			}
+			out = append(out, line)
+		}
+	}
+	return out
 }

@@ -90,3 +90,45 @@ func TestTheStatesOfARuleOnAllHosts(t *testing.T) {
 		t.Errorf("the targets are %+v", got.Targets)
 	}
 }
+
+func TestARuleShowsEachWayInWhichItIsStuckNow(t *testing.T) {
+	in := wellMesh(3, 1)
+	in.RuleLog, in.Rules = NewRuleLog(), []api.Reflex{{Name: "disk", Scope: "disk:/data"}, {Name: "load"}, {Name: "typo", Scope: "disk:/dta"}}
+	in.RuleLog.Add(ruleEventAt(1, "h1", events.ReflexSuppressed{Rule: "load", Action: "restart()", Reason: "frozen"}))
+	report := func(host int, rule string, state reflexes.TroubleState) {
+		in.Hosts[host].Reflexes = append(in.Hosts[host].Reflexes, api.ReflexTrouble{Reflex: rule, State: state, Why: string(state)})
+	}
+	report(0, "disk", reflexes.TroubleUnable)
+	report(1, "load", reflexes.TroubleBlind)
+	report(2, "load", reflexes.TroubleBlocked)
+	for host := range in.Hosts {
+		report(host, "typo", reflexes.TroubleUnable)
+	}
+
+	const want = `load warning watches on h1, h2 and h3
+  is blocked on h3: blocked
+  cannot decide on h2: blind
+  was blocked on h1: restart(): frozen
+typo warning watches on no host
+  cannot work on h1, h2 and h3: unable
+disk notice watches on h2 and h3
+  cannot work on h1: unable`
+	if got := ruleLines(in); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestARuleThatCannotWorkOrDecideDoesNotWatch(t *testing.T) {
+	var answer api.ReflexesOfHosts
+	for i, r := range []api.LocalReflex{
+		{Error: "does not compile"},
+		{Error: "may not reboot", Targets: []api.ReflexTarget{{State: "inactive", Truth: "false"}}},
+		{Targets: []api.ReflexTarget{{State: "inactive", Truth: "unknown"}}},
+		{Targets: []api.ReflexTarget{{State: "inactive", Truth: "false"}}},
+	} {
+		answer.Hosts = append(answer.Hosts, api.HostReflexes{Host: fmt.Sprint("h", i+1), Reflexes: []api.LocalReflex{r}})
+	}
+	if got, want := DescribeRuleStates("leak", answer).Text, "It cannot work on h1 and h2. It cannot decide on h3. It watches on h4."; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

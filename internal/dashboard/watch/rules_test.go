@@ -1,8 +1,16 @@
 package watch
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/lib/hidden"
+	"github.com/ganglion-mesh/ganglion/internal/wire"
 )
 
 func TestAQuietMeshIsNotAskedForRulesOrReleases(t *testing.T) {
@@ -18,4 +26,21 @@ func TestAQuietMeshIsNotAskedForRulesOrReleases(t *testing.T) {
 			t.Errorf("the projects are %+v", a.shown.Projects)
 		}
 	})
+}
+
+// agentOf06 has the route of release 0.6 that is nearest to GET /v1/reflexes/hosts.
+type agentOf06 struct{}
+
+func (agentOf06) RoundTrip(r *http.Request) (*http.Response, error) {
+	mux, w := http.NewServeMux(), httptest.NewRecorder()
+	mux.HandleFunc("DELETE /v1/reflexes/{name}", func(http.ResponseWriter, *http.Request) {})
+	mux.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+func TestAnOpenedRuleAdvisesToUpgradeAnOlderAgent(t *testing.T) {
+	_, err := RuleStates(t.Context(), client.New(hidden.With(client.Config{}, wire.New("http://agent", agentOf06{}, "here"))), "leak")
+	if err = PlainError(err); api.CodeOf(err) != api.CodeNotFound || !strings.Contains(err.Error(), "upgrade it") {
+		t.Errorf("got %v", err)
+	}
 }

@@ -12,7 +12,13 @@ import (
 	"time"
 
 	"golang.org/x/net/websocket"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
+
+// heartbeatInterval is the time between two empty messages. By their absence, a page notices that ganglion ui is suspended or
+// that a forwarded port is dead.
+const heartbeatInterval = 10 * time.Second
 
 // serveStream serves the values that source sends as a WebSocket. An endless HTTP response would hold one of the six
 // connections that a browser has for all its tabs.
@@ -35,6 +41,11 @@ func serveStream[T any](source func(ctx context.Context, query url.Values, send 
 		})
 
 		socket.PayloadType = websocket.BinaryFrame
+		watching.Go(func() {
+			for sleep.For(ctx, heartbeatInterval) {
+				_, _ = socket.Write(nil) // a broken socket also ends the read above
+			}
+		})
 		messages := bufio.NewWriter(socket)
 		compressed := gzip.NewWriter(messages)
 		source(ctx, socket.Request().URL.Query(), func(v T) bool {

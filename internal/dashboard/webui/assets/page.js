@@ -69,7 +69,7 @@ function Page({ refusal }) {
     <${Header} summary=${read && summary} sections=${sectionNames(mesh)} write=${write} />
     <main>
       ${denied && html`<${Alert}>Refused: ${refusal ?? denied}.<//>`}
-      ${broken && html`<${Alert}>This page is not live: ganglion ui has ended. Start it again, and open the address that it prints.<//>`}
+      ${broken && html`<${Alert}>This page is not live: ganglion ui does not answer. If it has ended, start it again, and open the address that it prints.<//>`}
       ${!summary && !denied && !broken && html`<p class="quiet" role="status">Asking the agent…</p>`}
       ${summary && !broken && html`<${Troubles} summary=${summary} write=${write} go=${go} />`}
       ${summary && !read && html`<p class="quiet">Nothing has been read from the agent yet.</p>`}

@@ -90,6 +90,7 @@ const consentTo = ({ risks }) => (risks ? { accept: risks.map((r) => r.kind) } :
 
 // Action is a button that asks its question before it changes the mesh. The question and its request
 // are fixed when the question opens. An action with `prepare` gets them from that function at the click.
+// If the result has `verify`, that function can still refuse the change at Yes.
 // Without an action, only a question that is already open is drawn.
 export function Action({ action }) {
   const [{ asked, refusal, busy, said, failed }, set] = useState({});
@@ -105,7 +106,7 @@ export function Action({ action }) {
   };
   const run = () => {
     set({ asked, refusal, busy: true });
-    post(asked.path, refusal ? { ...asked.body, ...consentTo(refusal) } : asked.body)
+    post(asked.path, refusal ? { ...asked.body, ...consentTo(refusal) } : asked.body, asked.verify)
       .then((answer) => end({ said: outcome(answer) }), (error) => (error.risks || error.parted ? set({ asked, refusal: error }) : fail(error)));
   };
   const waiting = busy && html`<span class="quiet" role="status">Asking the agent…</span>`;

@@ -25,7 +25,7 @@ function useRepeatedAnswer(path, interval) {
 }
 
 // States asks all hosts, so it asks less often in a larger mesh.
-function States({ rule, hosts }) {
+function States({ rule, hosts, eventsRead }) {
   const { value, error } = useRepeatedAnswer(`/rule?${new URLSearchParams({ name: rule.name })}`, Math.min(2000 + 60 * hosts, 30000));
   const [targets, more] = useFirst(value?.targets ?? [], 8, 'targets');
   return html`
@@ -39,23 +39,26 @@ function States({ rule, hosts }) {
     </ul>
     ${more}
     <h4>Last actions</h4>
-    ${rule.recent?.map((line) => html`<${Outcome} line=${line} />`) ?? html`<p class="quiet">None in the last hour.</p>`}`;
+    ${rule.recent?.map((line) => html`<${Outcome} line=${line} />`) ?? html`<p class="quiet">${eventsRead ? 'None in the last hour.' : 'The events have not been read yet.'}</p>`}`;
 }
 
-const Rule = memo(({ rule, hosts }) => html`
+const Rule = memo(({ rule, hosts, eventsRead }) => html`
   <${Opener} name=${rule.name} hint="Show its state on each host" beside=${html`<span class="quiet">${rule.watches}</span>`} below=${html`
     <p class="mono quiet">when ${rule.when} → ${rule.act}</p>
     ${rule.stage && html`<p class="quiet">Stage: ${rule.stage}</p>`}
     ${rule.outcomes?.map((line) => html`<${Outcome} line=${line} />`)}`}>
-    <${States} rule=${rule} hosts=${hosts} />
+    <${States} rule=${rule} hosts=${hosts} eventsRead=${eventsRead} />
   <//>`);
 
-export const Section = memo(({ rules, hosts }) => {
+export const Section = memo(({ rules, hosts, eventsRead, stale }) => {
   const [shown, more] = useFirst(rules, 4, 'reflexes');
   return html`
     <section id="reflexes" tabindex="-1" aria-labelledby="reflexes-title">
-      <div class="title"><h2 id="reflexes-title">Reflexes <span>${rules.length}</span></h2><p class="legend">Rules that each host runs by itself</p></div>
-      <ul class="card">${shown.map((rule) => html`<${Rule} key=${rule.name} rule=${rule} hosts=${hosts} />`)}</ul>
+      <div class="title">
+        <h2 id="reflexes-title">Reflexes <span>${rules.length}${stale && ' · may be out of date'}</span></h2>
+        <p class="legend">Rules that each host runs by itself</p>
+      </div>
+      <ul class="card">${shown.map((rule) => html`<${Rule} key=${rule.name} rule=${rule} hosts=${hosts} eventsRead=${eventsRead} />`)}</ul>
       ${more}
     </section>`;
 });

@@ -36,8 +36,8 @@ function Later({ module, ...props }) {
 export const Sections = ({ mesh, stale, go }) => html`
   <div class="views">
     <${MeshMap} map=${mesh.map} />
-    ${mesh.rules?.length > 0 && html`<${Later} key="rules" module="./rules.js" rules=${mesh.rules} hosts=${mesh.hosts.length} />`}
-    ${mesh.projects?.length > 0 && html`<${Later} key="releases" module="./releases.js" projects=${mesh.projects} write=${mesh.write} />`}
+    ${mesh.rules?.length > 0 && html`<${Later} key="rules" module="./rules.js" rules=${mesh.rules} hosts=${mesh.hosts.length} eventsRead=${Boolean(mesh.storyOf)} stale=${stale} />`}
+    ${mesh.projects?.length > 0 && html`<${Later} key="releases" module="./releases.js" projects=${mesh.projects} write=${mesh.write} stale=${stale} />`}
   </div>
   <${Apps} apps=${mesh.apps} stale=${stale} go=${go} />
   <${Hosts} hosts=${mesh.hosts} go=${go} />`;

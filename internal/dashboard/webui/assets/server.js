@@ -9,6 +9,11 @@ export const retryAfter = 2000;
 const pingTimeout = 10000;
 const changeTimeout = 30000;
 
+// A stream counts as broken after this many milliseconds without a message, which is six heartbeats; see stream.go.
+const silenceTimeout = 60000;
+
+const tooLate = 'no answer came in time';
+
 export class Denied extends Error {}
 
 // request returns the answer as a value. Its error is `transient` if the same request may succeed later.
@@ -19,7 +24,7 @@ async function request(path, options = {}) {
     response = await fetch(path, { ...options, headers: { 'Ganglion-Session': key } });
     answer = await (response.ok ? response.json() : response.json().catch(() => ({ message: response.statusText })));
   } catch (cause) {
-    const message = cause.name === 'TimeoutError' ? 'no answer came in time' : 'ganglion ui does not answer';
+    const message = cause.name === 'TimeoutError' ? tooLate : 'ganglion ui does not answer';
     throw Object.assign(new Error(message, { cause }), { transient: true, unanswered: true });
   }
   if (response.ok) return answer;
@@ -40,23 +45,38 @@ const ping = () => request('/ping', { signal: AbortSignal.timeout(pingTimeout) }
 
 // post changes the mesh now or never. It sends nothing unless the agent has just answered, because a
 // request would wait in the socket of a process that hangs, and run whenever that process goes on.
-export async function post(path, body) {
-  await ping().catch((error) => { throw new Error(`Nothing was changed: ${error.message}.`); });
+// verify is optional, and throws if the change must not be sent.
+export async function post(path, body, verify) {
+  try {
+    await ping();
+    await verify?.(AbortSignal.timeout(changeTimeout));
+  } catch (error) {
+    throw new Error(`Nothing was changed: ${error.name === 'TimeoutError' ? tooLate : error.message}.`);
+  }
   return send(path, body, AbortSignal.timeout(changeTimeout)).catch((error) => {
     throw error.unanswered ? new Error(`It may or may not have happened: ${error.message}. Look before you try again.`) : error;
   });
 }
 
-// readSocket calls take with the values of each part of a stream, until the socket closes. stream.go has the format.
+// readSocket calls take with the values of each part of a stream, until the socket closes or falls silent. stream.go has the format.
 async function readSocket(path, signal, take) {
   const socket = new WebSocket(`ws://${location.host}${path}`, key || []);
   socket.binaryType = 'arraybuffer';
   const close = () => socket.readyState === WebSocket.OPEN && socket.close();
   signal.addEventListener('abort', close);
   socket.onopen = () => signal.aborted && close();
+  let silence;
   const reader = new ReadableStream({
     start(bytes) {
-      socket.onmessage = ({ data }) => bytes.enqueue(new Uint8Array(data));
+      const awaitMessage = () => {
+        clearTimeout(silence);
+        silence = setTimeout(() => { socket.close(); bytes.error(); }, silenceTimeout);
+      };
+      awaitMessage();
+      socket.onmessage = ({ data }) => {
+        awaitMessage();
+        if (data.byteLength) bytes.enqueue(new Uint8Array(data));
+      };
       socket.onclose = () => bytes.error();
     },
   }).pipeThrough(new DecompressionStream('gzip')).pipeThrough(new TextDecoderStream()).getReader();
@@ -65,6 +85,7 @@ async function readSocket(path, signal, take) {
     rest = lines.pop();
     if (lines.length) take(lines.map((line) => JSON.parse(line)));
   }
+  clearTimeout(silence);
   signal.removeEventListener('abort', close);
   close();
 }
