@@ -14,12 +14,13 @@ func TestDashboardSaysWhatTheMeshDoes(t *testing.T) {
 	t.Parallel()
 	r := newMesh(t, 3)
 	h1, b := r.Hosts[0], newBrowser(t)
+	b.mayElect = true
 	b.open(startUI(t, at(h1.Socket()), "--write").url)
 	apply(h1, app("db", 1, goodScript, `port "pg" {}`)+app("web", 1, goodScript, `after = ["db"]`))
 	b.await("#troubles", "Both apps are well.")
 
 	rollBackAndDismiss(t, b, h1)
-	restartAndStartStoppedApp(t, b, h1)
+	restartAndStartStoppedApp(b, h1)
 	loseHostOfFrozenMesh(t, b, r)
 }
 
@@ -28,34 +29,28 @@ func rollBackAndDismiss(t *testing.T, b *browser, h *rig.Host) {
 	good, held := status(t, h, "web").Version, app("web", 1, badScript, `after = ["db"]`)
 	apply(h, held, "--detach")
 	b.await("#troubles", "failed and is held")
-	b.click("#troubles", "Roll back")
-	b.await("#troubles", "Roll web back to version "+good+"?")
-	b.click("#troubles", "Yes")
+	b.act("#troubles", "Roll back", []string{"Roll web back to version " + good + "?"})
 	b.await("#troubles", "Both apps are well.", "!failed", "!asked for it")
 
 	apply(h, strings.Replace(held, `"hold"`, `"rollback"`, 1), "--detach")
 	b.await("#troubles", "failed and was rolled back to "+good, "!Open web/")
-	b.click("#troubles", "Dismiss")
-	b.await("#troubles", "Dismiss all notices about past events of web?")
-	b.click("#troubles", "Yes")
+	b.act("#troubles", "Dismiss", []string{"Dismiss all notices about past events of web?"})
 	b.await("#troubles", "Both apps are well.", "!failed")
 }
 
 // restartAndStartStoppedApp confirms a restart after another user has stopped the app, and then starts it from a trouble.
-func restartAndStartStoppedApp(t *testing.T, b *browser, h *rig.Host) {
+func restartAndStartStoppedApp(b *browser, h *rig.Host) {
 	b.click("#apps", "db/0")
 	b.click("dialog", "Restart")
 	b.await("dialog", "Restart db/0?")
 	h.Must("stop", "db")
 	b.click("dialog", "Yes")
-	rig.Await(t, func() error { return shows("the console", b.takeConsole(), []string{"status of 409"}) })
-	b.await("dialog", "stopped; start it with: ganglion start db", "!Restart db/0?", "!accepted")
+	b.awaitRefusal("409")
+	b.await("dialog", "restart db/0: ", "stopped; start it with: ganglion start db", "!Restart db/0?", "!accepted")
 	b.click("dialog", "Close")
 
 	b.await("#troubles", "It needs db, which is stopped.")
-	b.click("#troubles", "Start")
-	b.await("#troubles", "Start all stopped copies of db?")
-	b.click("#troubles", "Yes")
+	b.act("#troubles", "Start", []string{"Start all stopped copies of db?"})
 	b.await("#troubles", "Both apps are well.", "!stopped")
 }
 

@@ -119,8 +119,9 @@ export function Action({ action }) {
       ${waiting}
     </span>`;
   }
-  return action && html`<span class="action">
-    <button ref=${button} onClick=${() => busy || ask()}>${action.label}</button>
+  // A refusal stays, even if its cause has removed the button.
+  return (action || failed) && html`<span class="action">
+    ${action && html`<button ref=${button} onClick=${() => busy || ask()}>${action.label}</button>`}
     ${waiting}
     ${said && html`<span role="status"><${Icon} level=${failed ? 'critical' : 'well'} /> ${said}</span>`}
   </span>`;
