@@ -95,6 +95,8 @@ type CopyFacts struct {
 	// StoppedBy names the reflex that has stopped this generation. Resumed is true if a user has since started it on its host.
 	StoppedBy string `json:"stopped_by,omitempty" cbor:"-"`
 	Resumed   bool   `json:"resumed,omitempty" cbor:"-"`
+	// StoppedLocally is true while a user's stop --local keeps this generation stopped.
+	StoppedLocally bool `json:"stopped_locally,omitempty" cbor:"-"`
 	// Spared is true while the host waits for run.before or for the start of a copy with data, and sees progress. The
 	// copy then has no deadline.
 	Spared bool `json:"spared,omitempty" cbor:"-"`

@@ -61,9 +61,19 @@ func TestStartOfAnAppNamesTheLocalStopsThatItCannotEnd(t *testing.T) {
 		m.AwaitReady(time.Minute, "db", 2)
 		typeCommand(m, 0, "", "stop", "db", "--local")
 		Sleep(15 * time.Second)
-		typeCommand(m, 1, "db/0 was stopped with --local; first run: ganglion start db/0", "start", "db", "--detach")
+		typeCommand(m, 1, "db/0 was stopped on its host; first run: ganglion start db/0", "start", "db", "--detach")
 		typeCommand(m, 0, "", "start", "db/0")
 		typeCommand(m, 0, "", "start", "db")
 		m.AwaitReady(time.Minute, "db", 2)
+
+		// A local stop does not keep another copy from starting.
+		typeCommand(m, 0, "", "stop", "db/1")
+		typeCommand(m, 0, "", "stop", "db/0", "--local")
+		Sleep(15 * time.Second)
+		typeCommand(m, 0, "", "start", "db", "--detach")
+		Sleep(15 * time.Second)
+		if running := m.History().Running("db"); len(running) != 1 {
+			t.Errorf("want db/1 to run: %v", running)
+		}
 	})
 }

@@ -35,6 +35,7 @@ type copyAssignment struct {
 
 	stoppedOnRequest bool   // the leader has recorded a request to stop the copy
 	stoppedBy        string // the reflex that has stopped the copy, if nothing else keeps it stopped
+	stoppedLocally   bool   // a user has stopped the copy on this host
 
 	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed

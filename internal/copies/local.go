@@ -189,7 +189,7 @@ func (m *Manager) effectiveAssignment(assigned copyAssignment) copyAssignment {
 	case stop.Rule != "":
 		assigned.stoppedBy = stop.Rule
 	default:
-		assigned.target.Stopped = locallyStopped + assigned.id.String()
+		assigned.target.Stopped, assigned.stoppedLocally = locallyStopped+assigned.id.String(), true
 	}
 	if assigned.stoppedBy != "" {
 		assigned.target.Stopped = "stopped by reflex " + assigned.stoppedBy + "; start it with: ganglion start --local " + assigned.id.String()

@@ -54,9 +54,10 @@ type publishedRunnerState struct {
 	loading    bool
 	loadFailed bool
 
-	dataChanged bool
-	stoppedBy   string
-	resumed     bool
+	dataChanged    bool
+	stoppedBy      string
+	stoppedLocally bool
+	resumed        bool
 
 	pending            *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
 	hasPreviousVersion bool               // the copy still follows its previous assignment while the new one waits
@@ -139,7 +140,7 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
 	rep.Crashes, rep.Doubtful, rep.Busy = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != "", s.st.Busy
 	rep.Loading, rep.LoadFailed, rep.DataChanged = s.loading, s.loadFailed && s.st.Failed, s.dataChanged
-	rep.StoppedBy, rep.Resumed = s.stoppedBy, s.resumed
+	rep.StoppedBy, rep.StoppedLocally, rep.Resumed = s.stoppedBy, s.stoppedLocally, s.resumed
 
 	if rep.Ready && rep.Why == "" {
 		rep.Why = s.st.Doubt
@@ -183,7 +184,7 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.LapsedWhy == b.LapsedWhy &&
 		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
 		a.Doubtful == b.Doubtful && a.DataChanged == b.DataChanged && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes &&
-		a.StoppedBy == b.StoppedBy && a.Resumed == b.Resumed
+		a.StoppedBy == b.StoppedBy && a.StoppedLocally == b.StoppedLocally && a.Resumed == b.Resumed
 }
 
 // portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
@@ -222,7 +223,7 @@ func (r *runner) publish() {
 	v.pending, v.selects = r.pending, r.assignment.app.SelectedPorts()
 	v.dataChanged = r.dataWatch.changed
 	if r.pending == nil { // the report of a waiting copy has the generation that it waits for
-		v.stoppedBy, v.resumed = r.assignment.stoppedBy, r.assignment.target.Resumed
+		v.stoppedBy, v.stoppedLocally, v.resumed = r.assignment.stoppedBy, r.assignment.stoppedLocally, r.assignment.target.Resumed
 	}
 	if v.version == "" && v.pending != nil {
 		v.version = v.pending.assignment.target.Version

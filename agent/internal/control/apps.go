@@ -101,12 +101,12 @@ func startCommand(tx *transaction, app string, n *int) (state.Command, error) {
 	switch local := locallyStoppedCopies(tx, stored, n); {
 	case allCopiesDone(tx, app, n):
 		return state.Command{RestartApp: &state.RestartApp{App: app, N: n}}, nil
-	case len(local) == 0:
+	case len(local) == 0, n == nil && len(stored.StoppedCopies)+len(stored.RuleStops) > 0:
 		return state.Command{SetRunning: &state.SetRunning{App: app, N: n}}, nil
-	case n != nil, len(local) == 1 && len(stored.StoppedCopies)+len(stored.RuleStops) == 0:
+	case len(local) == 1:
 		return state.Command{RestartApp: &state.RestartApp{App: app, N: &local[0].N}}, nil
 	default:
-		return state.Command{}, api.Errorf(api.CodeRejected, "start %s: %s was stopped with --local; first run: %s",
+		return state.Command{}, api.Errorf(api.CodeRejected, "start %s: %s was stopped on its host; first run: %s",
 			app, local[0], phrase.FormatCommand("start", local[0].String()))
 	}
 }
@@ -118,14 +118,12 @@ func locallyStoppedCopies(tx *transaction, app state.App, n *int) (keys []topolo
 		return nil
 	}
 	s := tx.latest()
-	obs, maintenance := tx.observe(s), s.Maintenance()
+	obs := tx.observe(s)
 	for _, p := range s.PlacementsOf(app.Spec.Name) {
 		host := obs.Hosts[p.Host]
 		o := host.Copies[p.Key()]
-		stopped := host.HasRecentReport() && o.Generation == p.Generation && o.IsStopped()
-		ended := o.Completed(p.Generation) || o.GaveUp || p.Ended != nil
-		reboots := maintenance.Active() && maintenance.Host == p.Host
-		if (n == nil || p.N == *n) && stopped && !p.Stopped && !ended && !reboots {
+		stopped := host.HasRecentReport() && o.Generation == p.Generation && (o.StoppedLocally || o.StoppedBy != "" && !o.Resumed)
+		if (n == nil || p.N == *n) && stopped && !p.Stopped {
 			keys = append(keys, p.Key())
 		}
 	}
