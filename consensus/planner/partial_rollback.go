@@ -20,6 +20,9 @@ func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 		}
 	}
 	if len(st.Ahead) > 0 && a.Rollout.Failed != "" && st.State == topology.AppSteady {
-		st.Why += "; " + state.DescribeAppsNotRolledBack(st.Ahead)
+		if st.Why != "" {
+			st.Why += "; "
+		}
+		st.Why += state.DescribeAppsNotRolledBack(st.Ahead)
 	}
 }
