@@ -12,7 +12,7 @@ import (
 )
 
 // probeTime is how long hosts need to detect that a port is closed, or open again; see package reach.
-const probeTime = 15 * time.Second
+const probeTime = 20 * time.Second
 
 // HostHealthChecker tracks the added hosts until they are healthy.
 type HostHealthChecker struct {
