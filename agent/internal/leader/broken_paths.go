@@ -20,9 +20,13 @@ func (l *Leader) NetworkFaults(members []gossip.Member, now time.Time) (warnings
 		verdicts.addBrokenPathWarnings(warnings, node.State().Network().Port, &l.ports.missed, now)
 	}
 
-	var reports map[string][]reach.PathReport
+	reports := map[string][]reach.PathReport{}
 	if verdicts != nil {
-		reports = verdicts.reports
+		for from, list := range verdicts.reports {
+			reports[from] = slices.DeleteFunc(slices.Clone(list), func(r reach.PathReport) bool {
+				return r.Broken() && !l.ports.missed.pointsToNetwork(r.Host, now) // that host may just have failed
+			})
+		}
 	}
 	return warnings, listBrokenPaths(reports, findings)
 }
