@@ -3,12 +3,11 @@ package laptop_test
 
 import (
 	"bufio"
+	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"net/http/cookiejar"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/net/websocket"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -139,25 +140,37 @@ func (l laptop) openPage(ui follower) (await func(text string)) {
 	t := l.t
 	waittest.Until(t, "ui prints its address", func() bool { return len(ui.lines()) > 0 })
 	origin, code, _ := strings.Cut(ui.lines()[0], "/#")
-	jar, _ := cookiejar.New(nil)
-	browser := &http.Client{Jar: jar, Transport: &http.Transport{DialContext: l.host.Dial, DisableKeepAlives: true}}
-	var session struct{ Key string }
-	ask := func(method, path, body string) io.ReadCloser {
-		req, _ := http.NewRequestWithContext(t.Context(), method, origin+path, strings.NewReader(body))
-		req.Header = http.Header{"Origin": {origin}, "Ganglion-Session": {session.Key}}
-		resp, err := browser.Do(req)
-		if err != nil || resp.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %v, %v", path, resp, err)
-		}
-		t.Cleanup(func() { resp.Body.Close() })
-		return resp.Body
+	browser := &http.Client{Transport: &http.Transport{DialContext: l.host.Dial, DisableKeepAlives: true}}
+	req, _ := http.NewRequestWithContext(t.Context(), "POST", origin+"/session", strings.NewReader(`{"code": "`+code+`"}`))
+	req.Header.Set("Origin", origin)
+	resp, err := browser.Do(req)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("open a session: %v, %v", resp, err)
 	}
-	json.NewDecoder(ask("POST", "/session", `{"code": "`+code+`"}`)).Decode(&session)
-	live := ask("GET", "/live", "")
+	defer resp.Body.Close()
+	var session struct{ Key string }
+	json.NewDecoder(resp.Body).Decode(&session)
+
+	config, _ := websocket.NewConfig("ws://"+req.Host+"/live", origin)
+	config.Header, config.Protocol = http.Header{"Cookie": resp.Header["Set-Cookie"]}, []string{session.Key}
+	conn, err := l.host.Dial(t.Context(), "tcp", req.Host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	socket, err := websocket.NewClient(config, conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	live, err := gzip.NewReader(socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	updates := bufio.NewReader(live)
 	return func(text string) {
 		t.Helper()
-		defer time.AfterFunc(waittest.Timeout, func() { live.Close() }).Stop()
+		conn.SetDeadline(time.Now().Add(waittest.Timeout))
 		for line := ""; !strings.Contains(line, text); {
 			var err error
 			if line, err = updates.ReadString('\n'); err != nil {
