@@ -57,7 +57,7 @@ func firstPaint(page *browser, url string) float64 {
 
 const (
 	leakRule = "reflex \"leak\" {\nwhen = \"app.mem_bytes > 2GiB\"\nact = [restart()]\n}"
-	// The rule "greet" acts, so the dashboard also follows the events of rules.
+	// The rule "greet" acts, so the dashboard has an outcome to show.
 	hostRules = "reflex \"short\" {\nwhen = \"host.memory.available_ratio < 0.001\"\nact = [emit(\"short\")]\n}\n" +
 		"reflex \"greet\" {\nwhen = \"host.name == 'h2'\"\nact = [emit(\"greet\")]\n}\n"
 )

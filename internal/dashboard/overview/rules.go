@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Rule is a declared reflex, with what it has done within Past. No host is asked for it; see RuleStates.
+// Rule is a declared reflex, with its outcomes within Past. RuleStates has its present state on each host.
 type Rule struct {
 	Name     string         `json:"name"` // NAME or APP/NAME
 	Level    troubles.Level `json:"level"`

@@ -89,8 +89,8 @@ type liveUpdate struct {
 	EventsRead bool `json:"events_read"` // an empty story means that nothing has happened
 }
 
-// stream sends the overview to one browser tab: all of it first, then the changes. ?app= and ?host= filter the events.
-func (f *feed) stream(ctx context.Context, query url.Values, send func(liveUpdate) bool) {
+// streamOverview sends the overview to one browser tab: all of it first, then the changes. ?app= and ?host= filter the events.
+func (f *feed) streamOverview(ctx context.Context, query url.Values, send func(liveUpdate) bool) {
 	f.addViewers(1)
 	defer f.addViewers(-1)
 

@@ -48,7 +48,7 @@ func New(cfg Config) (*Server, error) {
 
 	proxy := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
 	own := map[string]http.HandlerFunc{
-		"GET /live": s.counted(serveStream(s.feed.stream)), "GET /output": s.counted(serveStream(proxy.streamOutput)),
+		"GET /live": s.awaitedByRun(serveStream(s.feed.streamOverview)), "GET /output": s.awaitedByRun(serveStream(proxy.streamOutput)),
 		"GET /ping": proxy.servePing, "GET /rollback": proxy.serveRollback,
 	}
 	for _, routes := range []map[string]http.HandlerFunc{own, proxy.routes()} {
@@ -59,7 +59,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) counted(stream http.HandlerFunc) http.HandlerFunc {
+// awaitedByRun wraps the handler of a stream, so that Run waits for its end.
+func (s *Server) awaitedByRun(stream http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.streams.Add(1)
 		defer s.streams.Done()

@@ -197,7 +197,7 @@ func TestTheAgentIsAskedOnlyWhileAPageIsOpen(t *testing.T) {
 		}
 		open := func() context.CancelFunc {
 			ctx, cancel := context.WithCancel(t.Context())
-			go f.stream(ctx, nil, func(liveUpdate) bool { return true })
+			go f.streamOverview(ctx, nil, func(liveUpdate) bool { return true })
 			return cancel
 		}
 		for range 2 {
