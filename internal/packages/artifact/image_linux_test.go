@@ -241,7 +241,7 @@ func TestCancelledUnpackOfAnImage(t *testing.T) {
 	im := putImage(t, s, gzipped(t, makeTar(t, member{name: "a", body: "a"})))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	done, _ := s.Images.lockTree(t.Context(), im.digest.hex()+suffixImage)
+	done, _ := s.lockTree(t.Context(), im.digest.hex()+suffixImage)
 	_, waiting := s.Images.Unpack(ctx, im.digest, im.platform)
 	done()
 	if _, err := s.Images.Unpack(ctx, im.digest, im.platform); !errors.Is(err, context.Canceled) || !errors.Is(waiting, context.Canceled) {

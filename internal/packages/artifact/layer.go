@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/klauspost/compress/gzip"
@@ -34,9 +33,8 @@ const LayersAtOnce = 2
 
 // Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
 type Images struct {
-	store    *Store
-	listing  chan struct{} // has a slot for each layer that is being listed
-	building sync.Map      // maps each directory being built to a channel that is closed when that ends
+	store   *Store
+	listing chan struct{} // has a slot for each layer that is being listed
 }
 
 // Read reads and decodes the description of the image d from the store.
@@ -149,7 +147,7 @@ func (images *Images) treeDir(d Digest, suffix string) (string, bool) {
 // ensureUnpackedDir returns the unpacked directory of d with the given suffix. If there is none, the fill callback writes its
 // content and returns its size. Images share layers, so only one caller fills a directory, and the others wait.
 func (images *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
-	done, err := images.lockTree(ctx, d.hex()+suffix)
+	done, err := images.store.lockTree(ctx, d.hex()+suffix)
 	if err != nil {
 		return "", err
 	}
@@ -169,21 +167,6 @@ func (images *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix st
 		return "", err
 	}
 	return dir, images.store.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
-}
-
-// lockTree waits until no other goroutine builds the named directory, and reserves it until done is called.
-func (images *Images) lockTree(ctx context.Context, name string) (done func(), err error) {
-	for mine := make(chan struct{}); ; {
-		other, busy := images.building.LoadOrStore(name, mine)
-		if !busy {
-			return func() { images.building.Delete(name); close(mine) }, nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
 
 // scanLayer reads a stored layer, passes each of its files to the store callback, and writes the list of its entries into

@@ -71,6 +71,8 @@ type Store struct {
 	entries    index
 	useCounter uint64 // counts uses of packages, to order them by last use
 
+	building sync.Map // maps each directory being built to a channel that is closed when that ends
+
 	grantsMu sync.Mutex         // held while the permissions of an unpacked package change; locked after mu
 	grants   map[string][]Grant // by holder
 }

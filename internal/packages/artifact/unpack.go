@@ -285,6 +285,11 @@ func (s *Store) hasTree(d Digest, name string) bool {
 // ErrRefused means that the package's content breaks a rule or a limit. ErrCorrupt means that the stored package was
 // damaged and has been removed.
 func (s *Store) Unpack(ctx context.Context, d Digest, singleFileName string) (string, error) {
+	done, err := s.lockTree(ctx, d.hex()) // an archive has one directory, whatever name each caller passes
+	if err != nil {
+		return "", err
+	}
+	defer done()
 	dir, ok := s.UnpackedDir(d, singleFileName)
 	if ok {
 		return dir, nil
@@ -373,7 +378,23 @@ func (s *Store) removeCorrupt(d Digest) error {
 	return err
 }
 
-// commitUnpackedDir moves a completely unpacked package from temp to dir, and adds it to the index.
+// lockTree waits until no other goroutine builds the named directory, and reserves it until done is called.
+func (s *Store) lockTree(ctx context.Context, name string) (done func(), err error) {
+	for mine := make(chan struct{}); ; {
+		other, busy := s.building.LoadOrStore(name, mine)
+		if !busy {
+			return func() { s.building.Delete(name); close(mine) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// commitUnpackedDir moves a completely unpacked package from temp to dir, and adds it to the index. The caller holds the
+// lock of lockTree, and has found no directory.
 func (s *Store) commitUnpackedDir(temp, dir string, d Digest, m treeMeta, mode fs.FileMode) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

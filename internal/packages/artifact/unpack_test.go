@@ -6,10 +6,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -95,6 +97,35 @@ func TestUnpackedPackageIsReusedAfterARebootOnlyIfItWasFlushed(t *testing.T) {
 	}
 	if _, ok := reboot().UnpackedDir(d, ""); !ok {
 		t.Error("a settled tree is not trusted")
+	}
+}
+
+// Apps that share a package ask for it at once, each with the name of its own program. A copy may run in the directory as
+// soon as one call has returned.
+func TestConcurrentUnpacksNeverReplaceTheDirectory(t *testing.T) {
+	s := newStore(t)
+	d := put(t, s, makeTar(t, manyFiles(200)...))
+	var unpacks sync.WaitGroup
+	entered := make([]*os.Root, 4)
+	for i := range entered {
+		unpacks.Go(func() {
+			dir, err := s.Unpack(t.Context(), d, fmt.Sprint("program", i))
+			if err == nil {
+				entered[i], err = os.OpenRoot(dir)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	if unpacks.Wait(); t.Failed() {
+		return
+	}
+	for i, dir := range entered {
+		if files, err := fs.ReadDir(dir.FS(), "."); len(files) == 0 {
+			t.Errorf("the directory that call %d has returned is empty now (%v)", i, err)
+		}
+		dir.Close()
 	}
 }
 
