@@ -85,9 +85,6 @@ func (u *UnitUsage) run(ctx context.Context, emit Emit) error {
 	defer signals.Wait()
 	defer conn.Close()
 	signals.Go(func() { u.noteChanges(conn) })
-	if err := conn.PingUntilAnswered(ctx); err != nil {
-		return err
-	}
 
 	meters := unitMeters{}
 	defer meters.update(nil, finder)

@@ -92,9 +92,6 @@ func (u *Units) run(ctx context.Context, emit Emit) error {
 	defer conn.Close()
 	r := &unitWatchState{Units: u, conn: conn, emit: emit, needs: u.wanted.Load(), confirm: make(chan struct{}, 1), namesOutdated: true}
 	u.table.markAllUnitsDirty()
-	if err := conn.PingUntilAnswered(ctx); err != nil {
-		return err
-	}
 	return r.watchUnits(ctx)
 }
 

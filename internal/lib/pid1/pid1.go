@@ -2,6 +2,7 @@
 package pid1
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ const (
 // CallTimeout is the default timeout of a D-Bus call to systemd. A healthy systemd answers within milliseconds.
 const CallTimeout = 10 * time.Second
 
-// pingInterval is how long PingUntilAnswered waits for an answer from PID 1 before it pings again.
+// pingInterval is how long Dial waits for an answer from PID 1 before it pings again.
 const pingInterval = 50 * time.Millisecond
 
 // Conn is a connection to PID 1.
@@ -43,24 +44,28 @@ type Conn struct {
 	Line dbus.SignalHandler
 }
 
-// Dial connects to systemd at the given socket. The connection lasts until ctx ends or it is closed.
+// Dial connects to systemd at the given socket, and waits until it answers. The connection lasts until ctx ends or it is closed.
 func Dial(ctx context.Context, socket string) (Conn, error) {
 	line := dbus.NewSequentialSignalHandler()
 	conn, err := dbus.Dial("unix:path="+socket, dbus.WithSignalHandler(line), dbus.WithContext(ctx))
 	if err != nil {
 		return Conn{}, fmt.Errorf("connect to PID 1: %w", err)
 	}
-	if err := conn.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(os.Getuid()))}); err != nil {
-		return Conn{}, errors.Join(fmt.Errorf("connect to PID 1: %w", err), conn.Close())
+	if err = conn.Auth([]dbus.Auth{dbus.AuthExternal(strconv.Itoa(os.Getuid()))}); err == nil {
+		err = pingUntilAnswered(ctx, conn)
+	}
+	if err != nil {
+		return Conn{}, errors.Join(fmt.Errorf("connect to PID 1: %w", cmp.Or(ctx.Err(), err)), conn.Close())
 	}
 	signals := make(chan *dbus.Signal, 64)
 	conn.Signal(signals)
 	return Conn{conn, signals, line}, nil
 }
 
-// PingUntilAnswered pings PID 1 until it answers. One ping is not enough: if a short message arrives together with the end of the
-// authentication, PID 1 handles it only when the next message comes.
-func (c Conn) PingUntilAnswered(ctx context.Context) error {
+// pingUntilAnswered makes a new connection ready for calls. PID 1 mishandles a message that arrives together with the end of
+// the authentication. If it has a descriptor, PID 1 drops the connection. If it is short, PID 1 handles it only when the next
+// message comes, so one ping is not enough.
+func pingUntilAnswered(ctx context.Context, c *dbus.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	answers := make(chan *dbus.Call, CallTimeout/pingInterval+2)
@@ -70,10 +75,7 @@ func (c Conn) PingUntilAnswered(ctx context.Context) error {
 		c.Object(Name, Manager).GoWithContext(ctx, "org.freedesktop.DBus.Peer.Ping", 0, answers)
 		select {
 		case call := <-answers:
-			if call.Err != nil {
-				return fmt.Errorf("greet PID 1: %w", call.Err)
-			}
-			return nil
+			return call.Err
 		case <-retry.C:
 		}
 	}
@@ -86,9 +88,6 @@ func IsHostShuttingDown(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	defer c.Close()
-	if err := c.PingUntilAnswered(ctx); err != nil {
-		return false, err
-	}
 	var state string
 	if err := c.Object(Name, Manager).CallWithContext(ctx, Properties+"Get", 0, Name+".Manager", "SystemState").Store(&state); err != nil {
 		return false, fmt.Errorf("read the state of PID 1: %w", err)
@@ -103,9 +102,6 @@ func IsOwnUnitStopping(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	defer c.Close()
-	if err := c.PingUntilAnswered(ctx); err != nil {
-		return false, err
-	}
 
 	var unit dbus.ObjectPath
 	var job struct {

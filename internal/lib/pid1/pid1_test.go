@@ -36,9 +36,8 @@ func TestDialFailsForASocketThatIsNotPID1(t *testing.T) {
 	}
 }
 
-// If the server authenticates the client and then stays silent, PingUntilAnswered returns when ctx
-// ends.
-func TestPingOfASilentPID1EndsWithItsContext(t *testing.T) {
+// If the server authenticates the client and then stays silent, Dial pings it again, and returns when ctx ends.
+func TestDialOfASilentPID1EndsWithItsContext(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -69,17 +68,12 @@ func TestPingOfASilentPID1EndsWithItsContext(t *testing.T) {
 			}
 		}
 	}()
-	conn, err := Dial(t.Context(), socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		<-again
 		cancel()
 	}()
-	if err := conn.PingUntilAnswered(ctx); !errors.Is(err, context.Canceled) {
+	if _, err := Dial(ctx, socket); !errors.Is(err, context.Canceled) {
 		t.Errorf("greeted: %v", err)
 	}
 }

@@ -14,9 +14,6 @@ func Reboot(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.PingUntilAnswered(ctx); err != nil {
-		return err
-	}
 	if err := conn.Object(Name, Manager).CallWithContext(ctx, OfManager+"StartUnit", 0, "reboot.target", "replace-irreversibly").Err; err != nil {
 		return fmt.Errorf("ask systemd to reboot: %w", err)
 	}

@@ -103,9 +103,6 @@ func listUnitsByName(ctx context.Context, names []string) (map[string]ListedUnit
 		return nil, err
 	}
 	defer c.Close()
-	if err := c.PingUntilAnswered(ctx); err != nil {
-		return nil, err
-	}
 
 	var list []ListedUnit
 	if err := c.Object(Name, Manager).CallWithContext(ctx, OfManager+"ListUnitsByNames", 0, names).Store(&list); err != nil {

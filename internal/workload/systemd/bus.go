@@ -245,16 +245,18 @@ func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, arg
 	return b.sendWithin(ctx, pid1.CallTimeout, path, method, args, out...)
 }
 
-// sendWithin calls a method of PID 1 as send does, with the given timeout.
+// sendWithin calls a method of PID 1 as send does. The timeout is for each try; the wait for PID 1's return has that of a reload.
 func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.ObjectPath, method string, args []any, out ...any) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 
 	repeatable := method != pid1.OfManager+"StartTransientUnit" && method != pid1.OfManager+"KillUnit"
 	for try := 0; ; try++ {
 		conn, err := b.connection()
 		if err == nil {
-			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
+			call, cancel := context.WithTimeout(ctx, timeout)
+			err = conn.Object(pid1.Name, path).CallWithContext(call, method, 0, args...).Store(out...)
+			cancel()
 			if again := wasNotRead(err) || repeatable && isConnectionLost(err); !again {
 				return err
 			}

@@ -71,11 +71,9 @@ func ActiveInvocation(ctx context.Context, unit string) (id string, err error) {
 type unitConn struct{ pid1.Conn }
 
 func withPID1Connection(ctx context.Context, verb, unit string, do func(unitConn) error) error {
-	conn, err := pid1.Dial(context.Background(), pid1.Socket)
+	conn, err := pid1.Dial(context.WithoutCancel(ctx), pid1.Socket)
 	if err == nil {
-		if err = conn.PingUntilAnswered(ctx); err == nil {
-			err = do(unitConn{conn})
-		}
+		err = do(unitConn{conn})
 		conn.Close()
 	}
 	if err != nil {

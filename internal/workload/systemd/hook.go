@@ -66,14 +66,7 @@ func callOnNewConnection(ctx context.Context, call func(context.Context, *bus) e
 	defer b.close()
 
 	for {
-		// PID 1 drops a connection if it reads a descriptor together with the end of the authentication.
-		conn, err := b.connection()
-		if err == nil {
-			err = pid1.Conn{Conn: conn}.PingUntilAnswered(ctx)
-		}
-		if err == nil {
-			err = call(ctx, b)
-		}
+		err := call(ctx, b)
 		if _, refused := errors.AsType[dbus.Error](err); err == nil || refused || !sleep.For(ctx, redialInterval) {
 			return err
 		}

@@ -5,6 +5,7 @@ package systemd
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -76,6 +77,11 @@ func (b *bus) resetFailed(ctx context.Context, unit string) error {
 
 // endUnit kills a unit and waits until PID 1 reports it ended and can unload it.
 func (b *bus) endUnit(ctx context.Context, unit string) error {
+	return b.endUnitWithin(ctx, unit, math.MaxInt64)
+}
+
+// endUnitWithin is endUnit with a limit for the wait after the kill. The time that PID 1 needs to answer does not count.
+func (b *bus) endUnitWithin(ctx context.Context, unit string, limit time.Duration) error {
 	w := &unitStopWatcher{done: make(chan struct{})}
 	b.watch(unit, w)
 	defer b.unwatch(unit)
@@ -89,21 +95,21 @@ func (b *bus) endUnit(ctx context.Context, unit string) error {
 	if st := unitStateOf(props); err == nil && (st.missing || st.isStopped()) {
 		return b.resetFailed(ctx, unit)
 	}
+	wait, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	select {
 	case <-w.done:
 		return b.resetFailed(ctx, unit)
 	case <-b.closed:
 		return ErrClosed
-	case <-ctx.Done():
-		return fmt.Errorf("%s is still there: %w", unit, ctx.Err())
+	case <-wait.Done():
+		return fmt.Errorf("%s is still there: %w", unit, wait.Err())
 	}
 }
 
 // endUnitIgnoringCancel ends a unit as endUnit does, even if ctx has already ended.
 func (b *bus) endUnitIgnoringCancel(ctx context.Context, unit string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
-	defer cancel()
-	return b.endUnit(ctx, unit)
+	return b.endUnitWithin(context.WithoutCancel(ctx), unit, endTimeout)
 }
 
 // endTimeout limits how long the driver waits for a killed unit to end.

@@ -3,6 +3,9 @@
 package systemd
 
 import (
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -10,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -42,9 +46,11 @@ func relayOnce(t *testing.T, socket string) <-chan *net.UnixConn {
 	return accepted
 }
 
-// On daemon-reexec a write to PID 1 first fails, and then its socket is gone for a moment.
+// On daemon-reexec a write to PID 1 first fails, and then its socket is gone. On a busy host, that lasts longer than the
+// timeout of a call.
 func TestCallWaitsUntilPID1IsBack(t *testing.T) {
 	needSystemd(t)
+	const timeout = 3 * time.Second
 	socket := filepath.Join(t.TempDir(), "private")
 	accepted := relayOnce(t, socket)
 	b := newBus(socket, slog.New(slog.DiscardHandler))
@@ -56,12 +62,11 @@ func TestCallWaitsUntilPID1IsBack(t *testing.T) {
 	if err := first.CloseRead(); err != nil {
 		t.Fatal(err)
 	}
-	const step = 50 * time.Millisecond
-	time.AfterFunc(step, func() {
+	time.AfterFunc(50*time.Millisecond, func() {
 		_ = first.Close()
-		time.AfterFunc(step, func() { relayOnce(t, socket) })
+		time.AfterFunc(timeout, func() { relayOnce(t, socket) })
 	})
-	if _, err := b.environment(ctxFor(t)); err != nil {
+	if err := b.sendWithin(ctxFor(t), timeout, pid1.Manager, "org.freedesktop.DBus.Peer.Ping", nil); err != nil {
 		t.Error(err)
 	}
 }
@@ -88,6 +93,27 @@ func authenticate(conn net.Conn) error {
 	return nil
 }
 
+// answerPings plays PID 1's part in the pings that begin a connection. It leaves the first other call unread.
+func answerPings(conn net.Conn) error {
+	raw, err := conn.(*net.UnixConn).SyscallConn()
+	for err == nil {
+		next := make([]byte, 256)
+		err = raw.Read(func(fd uintptr) bool {
+			_, _, err := syscall.Recvfrom(int(fd), next, syscall.MSG_PEEK)
+			return !errors.Is(err, syscall.EAGAIN)
+		})
+		if !bytes.Contains(next, []byte("Ping")) {
+			break
+		}
+		var ping *dbus.Message
+		if ping, err = dbus.DecodeMessage(conn); err == nil {
+			reply := dbus.Message{Type: dbus.TypeMethodReply, Headers: map[dbus.HeaderField]dbus.Variant{dbus.FieldReplySerial: dbus.MakeVariant(ping.Serial())}}
+			err = reply.EncodeTo(conn, binary.LittleEndian)
+		}
+	}
+	return err
+}
+
 // On daemon-reexec PID 1 closes its connections, with or without having read the last call. A signal must be sent again
 // in the second case, and must not in the first.
 func TestSignalIsRepeatedOnlyIfPID1HasNotReadIt(t *testing.T) {
@@ -104,7 +130,7 @@ func TestSignalIsRepeatedOnlyIfPID1HasNotReadIt(t *testing.T) {
 				return
 			}
 			switch {
-			case authenticate(conn) != nil:
+			case authenticate(conn) != nil, answerPings(conn) != nil:
 			case first:
 				conn.Read(make([]byte, 1)) // the call has arrived, and its rest stays unread
 			default:
