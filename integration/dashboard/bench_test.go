@@ -47,12 +47,20 @@ func BenchmarkPageLatency(b *testing.B) {
 	b.ReportMetric(time.Since(crashed).Seconds(), "lost-since-crash-s")
 }
 
-// firstPaint opens the dashboard, and returns the seconds from the navigation to the frame that shows the apps.
-func firstPaint(page *browser, url string) float64 {
-	page.open(url)
-	return eval[float64](page, `new Promise(function wait(done) {
-		requestAnimationFrame(() => document.querySelector('#apps tbody') ? setTimeout(() => done(performance.now() / 1000)) : wait(done));
-	})`)
+// firstPaint returns the median of the seconds from the navigation to the frame that shows the apps. Each try has a new ui.
+func firstPaint(page *browser, socket string) float64 {
+	took := make([]float64, 11)
+	for i := range took {
+		u := startUI(page, at(socket))
+		page.open(u.url)
+		took[i] = eval[float64](page, `new Promise(function wait(done) {
+			requestAnimationFrame(() => document.querySelector('#apps tbody') ? setTimeout(() => done(performance.now() / 1000)) : wait(done));
+		})`)
+		page.leave()
+		u.stop()
+	}
+	slices.Sort(took)
+	return took[len(took)/2]
 }
 
 const (
@@ -84,8 +92,8 @@ func BenchmarkPageOfFiftyHosts(b *testing.B) {
 	}
 	page.leave() // starts the browser
 	idle := share()
-	u := startUI(b, at(h.Socket()))
-	report(b, "first-paint-s", firstPaint(page, u.url), 1)
+	report(b, "first-paint-s", firstPaint(page, h.Socket()), 1)
+	page.open(startUI(b, at(h.Socket())).url)
 	first, later := share(), share() // the first minute includes the plans for the loss of each host
 	page.await("#troubles", "All 200 apps are well. Any one host may be lost.")
 	page.await("#reflexes", "acted on h2")
@@ -104,14 +112,6 @@ func BenchmarkPageFirstPaint(b *testing.B) {
 	for _, hosts := range []int{50, 500} {
 		agent := newSimulation(b, hosts, 4*hosts)
 		agent.addRulesAndProjects()
-		var took []float64
-		for range 5 {
-			u := startUI(b, at(agent.socket))
-			took = append(took, firstPaint(page, u.url))
-			page.leave()
-			u.stop()
-		}
-		slices.Sort(took)
-		report(b, fmt.Sprint(hosts, "-hosts-s"), took[2], float64(hosts)/50)
+		report(b, fmt.Sprint(hosts, "-hosts-s"), firstPaint(page, agent.socket), float64(hosts)/50)
 	}
 }

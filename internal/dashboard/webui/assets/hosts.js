@@ -82,7 +82,7 @@ function byHost(fates) {
   return map;
 }
 
-export const Hosts = memo(({ hosts, go }) => {
+export const Section = memo(({ hosts, go }) => {
   const [sought, seek] = useState('');
   const [clicked, setClicked] = useState([]);
   const toggle = useCallback((name) => setClicked((all) => (all.includes(name) ? all.filter((other) => other !== name) : [...all, name])), []);

@@ -3,7 +3,6 @@ import { useEffect, useState } from './lib/hooks.js';
 import { html } from './parts.js';
 import { MeshMap } from './map.js';
 import { Apps } from './apps.js';
-import { Hosts } from './hosts.js';
 
 // merge applies a delta to a list. Unchanged items keep their identity, so they are not redrawn.
 function merge(list, delta, field) {
@@ -26,7 +25,7 @@ export const apply = (mesh, update) => ({
 // sectionNames returns the sections that the header links to. A section's id is its name in lower case.
 export const sectionNames = ({ rules, projects }) => ['Mesh', rules?.length && 'Reflexes', projects?.length && 'Releases', 'Apps', 'Hosts'].filter(Boolean);
 
-// Later draws the section of a module that is loaded only when the mesh has something for it.
+// Later loads a module and draws its section after the first paint, so that the troubles and the apps show sooner.
 function Later({ module, ...props }) {
   const [{ Section }, setLoaded] = useState({});
   useEffect(() => { import(module).then((loaded) => setLoaded({ Section: loaded.Section })); }, [module]);
@@ -40,4 +39,4 @@ export const Sections = ({ mesh, stale, go }) => html`
     ${mesh.projects?.length > 0 && html`<${Later} key="releases" module="./releases.js" projects=${mesh.projects} write=${mesh.write} stale=${stale} />`}
   </div>
   <${Apps} apps=${mesh.apps} stale=${stale} go=${go} />
-  <${Hosts} hosts=${mesh.hosts} go=${go} />`;
+  <${Later} module="./hosts.js" hosts=${mesh.hosts} go=${go} />`;
