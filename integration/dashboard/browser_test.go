@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -263,6 +264,18 @@ func (b *browser) scheme(name string) {
 	b.Helper()
 	params := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: name}}}
 	if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, params); err != nil {
+		b.Fatal(err)
+	}
+}
+
+// block makes the requests for these paths fail, and lets all others pass.
+func (b *browser) block(paths ...string) {
+	b.Helper()
+	var params network.SetBlockedURLsParams
+	for _, path := range paths {
+		params.URLPatterns = append(params.URLPatterns, &network.BlockPattern{URLPattern: "http://*:*" + path, Block: true})
+	}
+	if _, err := chromedp.Call(b.ctx, network.SetBlockedURLs, params); err != nil {
 		b.Fatal(err)
 	}
 }

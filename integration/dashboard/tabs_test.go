@@ -14,6 +14,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
 // faultyAgent is a simulation that can hang. Each of its apps has an earlier version.
@@ -186,4 +187,20 @@ func checkFocusStaysClearOfWhatIf(b *browser) {
 		}
 	}
 	b.click(".whatif", "Bring all back")
+}
+
+func TestDashboardDrawsASectionWhoseCodeFirstFailedToLoad(t *testing.T) {
+	t.Parallel()
+	agent, b := newFaultyAgent(t, 3, 2), newBrowser(t)
+	agent.rules = []api.Reflex{{Name: "leak"}}
+	b.block("/hosts.js", "/rules.js")
+	b.open(startUI(t, at(agent.socket)).url)
+	rig.Await(b, func() error {
+		return shows("the requests", eval[string](b, "performance.getEntriesByType('resource').map((e) => e.name).join()"), []string{"/hosts.js", "/rules.js"})
+	})
+	b.await("main", "app-0", "!Hosts 3", "!leak")
+
+	b.block()
+	b.await("main", "Hosts 3", "leak")
+	b.dropFailedRequests()
 }

@@ -1,8 +1,7 @@
 // The projects with their present release, and for an opened one all its releases.
 import { useRef } from './lib/hooks.js';
-import { Action, Icon, Time, html, memo, useAnswer, useFirst } from './parts.js';
+import { Action, Icon, Opener, Time, html, memo, useAnswer, useFirst } from './parts.js';
 import { get } from './server.js';
-import { Opener } from './opener.js';
 
 const preview = (project, to, signal) => get(`/release-rollback?${new URLSearchParams({ project, to })}`, signal);
 

@@ -1,7 +1,6 @@
 // The reflex rules: what each has done, and for an opened one its state on each host.
 import { useEffect, useState } from './lib/hooks.js';
-import { Icon, Time, html, memo, useAnswer, useFirst } from './parts.js';
-import { Opener } from './opener.js';
+import { Icon, Opener, Time, html, memo, useAnswer, useFirst } from './parts.js';
 
 const Outcome = ({ line }) => html`
   <p class="fact">

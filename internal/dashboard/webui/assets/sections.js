@@ -1,6 +1,7 @@
 // The sections below the troubles, and how an update changes their data.
 import { useEffect, useState } from './lib/hooks.js';
 import { html } from './parts.js';
+import { retryAfter } from './server.js';
 import { MeshMap } from './map.js';
 import { Apps } from './apps.js';
 
@@ -26,9 +27,13 @@ export const apply = (mesh, update) => ({
 export const sectionNames = ({ rules, projects }) => ['Mesh', rules?.length && 'Reflexes', projects?.length && 'Releases', 'Apps', 'Hosts'].filter(Boolean);
 
 // Later loads a module and draws its section after the first paint, so that the troubles and the apps show sooner.
+// A browser remembers a failed import. So each attempt has its own URL, and the module imports only what the page has loaded.
 function Later({ module, ...props }) {
   const [{ Section }, setLoaded] = useState({});
-  useEffect(() => { import(module).then((loaded) => setLoaded({ Section: loaded.Section })); }, [module]);
+  const [failures, setFailures] = useState(0);
+  useEffect(() => {
+    import(`${module}?${failures}`).then((loaded) => setLoaded({ Section: loaded.Section }), () => setTimeout(setFailures, retryAfter, failures + 1));
+  }, [module, failures]);
   return Section && html`<${Section} ...${props} />`;
 }
 
