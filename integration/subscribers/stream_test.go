@@ -130,7 +130,8 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 	check("a cut", &stays)
 
 	// Until the stream has been carried over, the first voter has its only replica.
-	for _, name := range voters {
+	// In a long cut, another host has replaced the voter.
+	for _, name := range awaitVoters(t, h1, 3) {
 		awaitReplica(t, live[slices.IndexFunc(live, func(h *rig.Host) bool { return h.Name == name })])
 	}
 	dead := r.Leader()
