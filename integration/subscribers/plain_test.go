@@ -21,8 +21,8 @@ func onEachHost(app string) string {
 	return fmt.Sprintf("app %q {\n  per_host = true\n  run {\n    command = [\"/bin/sleep\", \"100000\"]\n  }\n}\n", app)
 }
 
-// killCopy kills the copy of an app on a host, and waits for its restart.
-func killCopy(t *testing.T, h *rig.Host, app string) {
+// killCopy kills the copy of an app on a host, waits for its restart, and returns its id.
+func killCopy(t *testing.T, h *rig.Host, app string) (id string) {
 	t.Helper()
 	other := func(than int) (pid int) {
 		waittest.For(t, "a copy of "+app+" on "+h.Name, func() error {
@@ -30,7 +30,7 @@ func killCopy(t *testing.T, h *rig.Host, app string) {
 			err := h.Get("/v1/local/status", &all)
 			for _, st := range all {
 				if st.App == app && len(st.Copies) == 1 && st.Copies[0].Pid != 0 && st.Copies[0].Pid != than {
-					pid = st.Copies[0].Pid
+					id, pid = st.Copies[0].ID, st.Copies[0].Pid
 					return nil
 				}
 			}
@@ -43,6 +43,7 @@ func killCopy(t *testing.T, h *rig.Host, app string) {
 		t.Fatal(err)
 	}
 	other(pid)
+	return id
 }
 
 func awaitText(t *testing.T, output func() string, want string) {

@@ -135,7 +135,7 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 		awaitReplica(t, live[slices.IndexFunc(live, func(h *rig.Host) bool { return h.Name == name })])
 	}
 	dead := r.Leader()
-	killCopy(t, dead, "web")
+	deadCopy := killCopy(t, dead, "web")
 	check("an exit on the leader", &stays)
 	web := Login(t, outside, live[0], live[slices.IndexFunc(live, func(h *rig.Host) bool { return h != dead })].Addr, "--app", "web")
 	lose(dead)
@@ -155,7 +155,7 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 	if out := answersFor(local.Run, "ganglion events --since 1h 'app.web.*.exited'"); !strings.Contains(out, "the latest events of "+dead.Name+" may be missing") {
 		t.Errorf("events prints:\n%s", out)
 	}
-	t.Log(answersFor(local.Run, "ganglion why web"))
+	t.Log(answersFor(local.Run, "ganglion why "+deadCopy)) // for a whole app, why leaves out a copy that was last ready
 	if out := answersFor(web.Run, "ganglion events --since 1h"); strings.Contains(out, " host.") || strings.Contains(out, " leader.") {
 		t.Errorf("the operator of web sees:\n%s", out)
 	}
