@@ -248,6 +248,7 @@ func (policy *voterPolicy) countMember(m member) {
 //     the number of voters is odd, so that it stays odd;
 //   - a lost voter is demoted only after a caught-up and stable replacement was
 //     promoted; one that leaves by its own will is replaced by a caught-up one;
+//   - a silent voter whose host is being removed needs no replacement;
 //   - no demotion leaves fewer answering voters than the quorum that was, unless
 //     the mesh has shrunk so far that the target itself is smaller.
 func planVoters(input policyInput) VoterPlan {
@@ -261,6 +262,7 @@ func planVoters(input policyInput) VoterPlan {
 	for _, rule := range []func() MembershipStep{
 		policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving,
 		policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition,
+		policy.planDemotionWithoutReplacement,
 	} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
@@ -389,6 +391,18 @@ func (policy *voterPolicy) planDemotion() MembershipStep {
 		}
 	}
 	return MembershipStep{}
+}
+
+// planDemotionWithoutReplacement plans the demotion of a silent voter whose host is being removed. Its vote will not
+// return, and the hosts that could replace it may be lost too.
+func (policy *voterPolicy) planDemotionWithoutReplacement() MembershipStep {
+	m, ok := policy.find(func(m member) bool {
+		return m.voter && !m.self && m.isLeaving() && m.silence >= policy.stability && policy.canDemote(m)
+	})
+	if !ok {
+		return MembershipStep{}
+	}
+	return MembershipStep{Kind: StepDemote, Servers: []string{m.id}, Why: "it is lost, and its host is being removed"}
 }
 
 // demoteDelay returns how long to wait before demoting a voter that is being replaced. Normally there is no delay. The

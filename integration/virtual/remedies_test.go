@@ -61,6 +61,20 @@ func TestAllAdviceNamesTheHostWhosePortIsFree(t *testing.T) {
 	})
 }
 
+func TestLostVoterIsRemovedWhileNoHostCanReplaceIt(t *testing.T) {
+	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		followers, others := m.byRole()
+		followers[0].Crash()
+		others[0].Crash()
+		Sleep(time.Minute)
+		typeCommand(m, 0, "removed from the mesh", "remove", followers[0].Name, "--force", "--yes")
+
+		others[0].Start()
+		m.AwaitVoters(time.Minute, 3)
+	})
+}
+
 func TestRemovedHostIsNotMissed(t *testing.T) {
 	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
 		_, others := startWorker(m, []intent.App{App("worker", 1)})
