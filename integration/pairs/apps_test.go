@@ -262,7 +262,7 @@ func keepOnlyVolume(a *intent.App) {
 	data := a.Volumes["data"]
 	data.Path, data.ReadOnly = path.Join(lending.Dir, "data"), true
 	*a = intent.App{
-		Name: a.Name, Service: a.Service, Count: new(0), Volumes: map[string]intent.Volume{"data": data},
+		Name: a.Name, Service: a.Service, Count: new(0), Volumes: map[string]intent.Volume{"data": data}, NoBackup: a.NoBackup,
 		Run: intent.Run{Image: a.Run.Image, Command: a.Run.Command[:1], Network: intent.NetworkNone},
 	}
 }

@@ -76,3 +76,19 @@ func TestABackupThatLeavesOutDataOfItsProjectFails(t *testing.T) {
 		}
 	})
 }
+
+func TestVolumeOfAPrunedServiceStillNeedsNoBackup(t *testing.T) {
+	repo := restictest.Quick(t)
+	t.Setenv("PATH", restictest.HurriedPath(t))
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		file := func(user string) string {
+			return composeDir(t, "shop", dbOf("a")+service(user, "volumes: [cache:/"+user+"]")+
+				"volumes:\n  data: {}\n  cache: {x-ganglion: {backup: false}}\nx-ganglion:\n  backup_target:\n    nas: {repository: '"+
+				repo+"', password: pw, check: '@yearly'}\n  backup: {to: nas, schedule: '@yearly', files: true}\n")
+		}
+		expect(t, m, 0, "", restictest.Password, "secret set pw")
+		expect(t, m, 0, "", "", "apply "+file("web"))
+		expect(t, m, 0, "stays without copies", "", "apply --prune --yes "+file("api"))
+		expect(t, m, 0, "shop-db/0: backed up", "", "backup now shop")
+	})
+}
