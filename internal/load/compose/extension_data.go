@@ -18,11 +18,17 @@ type mirrorOrBackupConverter[T any] struct {
 
 // declareMirrorsAndBackups gives the apps their mirrors and backups.
 func (p *project) declareMirrorsAndBackups() {
-	mirrorOrBackupConverter[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}.applyToAllServices(p)
-	mirrorOrBackupConverter[intent.Backup]{
+	mirrors := mirrorOrBackupConverter[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}
+	mirrors.applyToAllServices(p, mirrors.blocksByVolume(p))
+
+	backups := mirrorOrBackupConverter[intent.Backup]{
 		key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget,
-	}.applyToAllServices(p)
-	p.runSteps(declareNoBackup)
+	}
+	ofVolumes := backups.blocksByVolume(p)
+	backups.applyToAllServices(p, ofVolumes)
+	for _, s := range p.services { // also those that only hold a volume
+		declareNoBackup(s, ofVolumes[s])
+	}
 	p.runSteps(noteHostDirsWithoutBackup)
 }
 
@@ -36,8 +42,7 @@ func resolveBackupTarget(p *project, b *intent.Backup) {
 
 // applyToAllServices gives each app its mirror or backup from the most specific block: that of its volumes, of its service, or of
 // the project. Without any block, the app keeps the setting that it has in the mesh.
-func (c mirrorOrBackupConverter[T]) applyToAllServices(p *project) {
-	ofVolumes := c.blocksByVolume(p)
+func (c mirrorOrBackupConverter[T]) applyToAllServices(p *project, ofVolumes map[*service]map[string]*model.Node) {
 	for _, s := range p.services {
 		serviceBlock, blocks := s.source.Get(model.Extension, c.key), ofVolumes[s]
 		switch n := cmp.Or(serviceBlock, p.model.Root.Get(model.Extension, c.key)); {
@@ -191,28 +196,31 @@ func (c mirrorOrBackupConverter[T]) keepDeployedSetting(s *service) {
 }
 
 // declareNoBackup lists in App.NoBackup the volumes and directories of hosts for which the most specific block is backup: false.
-func declareNoBackup(s *service) {
+// ofVolumes has the blocks of the volumes that the app stores, whichever service mounts them.
+func declareNoBackup(s *service, ofVolumes map[string]*model.Node) {
 	if s.project.BelowWriter {
 		return
 	}
-	root := s.project.model.Root
-	isOff := func(target string) bool {
-		var ofMount *model.Node
-		for _, m := range s.source.Get("volumes").All() {
-			if cleanPath(m.Get("target").String()) == target {
-				ofMount = s.project.blockOfMount(m, "backup")
-			}
-		}
-		n := cmp.Or(ofMount, s.source.Get(model.Extension, "backup"), root.Get(model.Extension, "backup"))
-		return n != nil && n.IsDisabledBlock()
-	}
+	ofService := cmp.Or(s.source.Get(model.Extension, "backup"), s.project.model.Root.Get(model.Extension, "backup"))
 
 	var names []string
 	if _, saved := s.app.Backup(); !saved {
-		names = slices.DeleteFunc(s.dataVolumes(), func(name string) bool { return !isOff(s.app.Volumes[name].Path) })
+		for _, name := range s.dataVolumes() {
+			// The block of a pruned service has left the file, so its app keeps the setting.
+			kept := s.onlyHoldsVolume && slices.Contains(s.deployed.NoBackup, name)
+			if n := cmp.Or(ofVolumes[name], ofService); n == nil && kept || n != nil && n.IsDisabledBlock() {
+				names = append(names, name)
+			}
+		}
 	}
 	for target, m := range s.app.Mounts { // the names are sorted below
-		if !m.ReadOnly && isOff(target) {
+		n := ofService
+		for _, entry := range s.source.Get("volumes").All() {
+			if cleanPath(entry.Get("target").String()) == target {
+				n = cmp.Or(s.project.blockOfMount(entry, "backup"), ofService)
+			}
+		}
+		if !m.ReadOnly && n != nil && n.IsDisabledBlock() {
 			names = append(names, m.Host)
 		}
 	}

@@ -122,7 +122,7 @@ func (p *project) serviceHoldingVolume(ref deployedVolumeRef, neededBy *mount) *
 	}
 	s := &service{
 		project: p, source: &model.Node{Pos: neededBy.pos, Key: app.Service}, deployed: app, onlyHoldsVolume: true,
-		app: intent.App{Name: app.Name, Service: app.Service, Count: new(0), Run: run, NoBackup: app.NoBackup},
+		app: intent.App{Name: app.Name, Service: app.Service, Count: new(0), Run: run},
 	}
 	p.services = append(p.services, s)
 	return s

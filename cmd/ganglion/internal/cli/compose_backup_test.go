@@ -77,18 +77,32 @@ func TestABackupThatLeavesOutDataOfItsProjectFails(t *testing.T) {
 	})
 }
 
-func TestVolumeOfAPrunedServiceStillNeedsNoBackup(t *testing.T) {
-	repo := restictest.Quick(t)
-	t.Setenv("PATH", restictest.HurriedPath(t))
-	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
-		file := func(user string) string {
-			return composeDir(t, "shop", dbOf("a")+service(user, "volumes: [cache:/"+user+"]")+
-				"volumes:\n  data: {}\n  cache: {x-ganglion: {backup: false}}\nx-ganglion:\n  backup_target:\n    nas: {repository: '"+
-				repo+"', password: pw, check: '@yearly'}\n  backup: {to: nas, schedule: '@yearly', files: true}\n")
-		}
-		expect(t, m, 0, "", restictest.Password, "secret set pw")
-		expect(t, m, 0, "", "", "apply "+file("web"))
-		expect(t, m, 0, "stays without copies", "", "apply --prune --yes "+file("api"))
-		expect(t, m, 0, "shop-db/0: backed up", "", "backup now shop")
-	})
+func TestVolumeThatAnotherServiceHasTakenOverNeedsNoBackup(t *testing.T) {
+	const (
+		off          = "x-ganglion: {backup: false}"
+		web, api     = "volumes: [cache:/web]", "volumes: [cache:/api]"
+		ofTheProject = "  backup: {to: nas, schedule: '@yearly', files: true}\n"
+	)
+	file := func(services, ofVolume, backup string) string {
+		return dbOf("a") + services + "volumes:\n  data: {x-ganglion: {backup: {to: nas, schedule: '@yearly', files: true}}}\n  cache: {" + ofVolume +
+			"}\nx-ganglion:\n  backup_target:\n    nas: {repository: REPOSITORY, password: pw, check: '@yearly'}\n" + backup
+	}
+	for name, files := range map[string][]string{
+		"the first service is pruned": {file(service("web", web), off, ofTheProject), file(service("api", api), off, ofTheProject)},
+		"the first service stays":     {file(service("web", web), off, ofTheProject), file(service("web", "")+service("api", api), off, ofTheProject)},
+		"the block comes later":       {file(service("web", web), "", ""), file(service("api", api), "", ""), file(service("api", api), off, "")},
+		"the pruned service had it":   {file(service("web", web+", "+off), "", ""), file(service("api", api), "", "")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			repo := restictest.Quick(t)
+			t.Setenv("PATH", restictest.HurriedPath(t))
+			projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+				expect(t, m, 0, "", restictest.Password, "secret set pw")
+				for _, text := range files {
+					expect(t, m, 0, "", "", "apply --prune --yes "+composeDir(t, "shop", strings.Replace(text, "REPOSITORY", repo, 1)))
+				}
+				expect(t, m, 0, "shop-db/0: backed up", "", "backup now shop")
+			})
+		})
+	}
 }
