@@ -201,24 +201,31 @@ func (ctl *Control) deletedAppStatuses(state *state.State, obs state.Observation
 
 // withDeletedAppsOnLostHosts adds to a list the copies of deleted apps that lost hosts may still run, as AppStatus.Orphans.
 // It includes those of a live host that has not reported, as after a change of the leader.
-func withDeletedAppsOnLostHosts(all []topology.AppStatus, state *state.State, obs state.Observations) []topology.AppStatus {
-	for orphan := range state.EachOrphan() {
-		host := obs.Hosts[orphan.Host]
-		last, reported := host.Copies[orphan.Key()]
-		if _, declared := state.App(orphan.App); declared || host.HasRecentReport() || reported && last.IsStopped() {
-			continue
+func withDeletedAppsOnLostHosts(all []topology.AppStatus, s *state.State, obs state.Observations) []topology.AppStatus {
+	add := func(key topology.CopyKey, host string, stop topology.StopState) {
+		last, reported := obs.Hosts[host].Copies[key]
+		if _, declared := s.App(key.App); declared || obs.Hosts[host].HasRecentReport() || reported && last.IsStopped() {
+			return
 		}
-		i := slices.IndexFunc(all, func(st topology.AppStatus) bool { return st.App == orphan.App })
+		i := slices.IndexFunc(all, func(st topology.AppStatus) bool { return st.App == key.App })
 		if i < 0 {
-			i, all = len(all), append(all, topology.AppStatus{App: orphan.App, Kind: "replicated", State: topology.AppPending, Copies: []topology.CopyStatus{}})
+			i, all = len(all), append(all, topology.AppStatus{App: key.App, Kind: "replicated", State: topology.AppPending, Copies: []topology.CopyStatus{}})
 		}
+		all[i].Orphans = append(all[i].Orphans, topology.CopyStatus{ID: key.String(), Host: host, State: topology.CopyLost, Ports: map[string]int{}, Stop: stop})
+	}
+
+	for orphan := range s.EachOrphan() {
 		stop := topology.StopUnconfirmed
-		if host.Alive {
+		if obs.Hosts[orphan.Host].Alive {
 			stop = topology.StopUnderWay
 		}
-		all[i].Orphans = append(all[i].Orphans, topology.CopyStatus{
-			ID: orphan.Key().String(), Host: orphan.Host, State: topology.CopyLost, Ports: map[string]int{}, Stop: stop,
-		})
+		add(orphan.Key(), orphan.Host, stop)
+	}
+	// A singleton leaves no orphan. It ends with its lease, whether or not its host answers.
+	for _, lease := range s.Leases() {
+		if !lease.Over && !state.IsAddress(lease.App) {
+			add(topology.CopyKey{App: lease.App}, lease.Host, topology.StopUnderWay)
+		}
 	}
 	return all
 }

@@ -93,6 +93,32 @@ func TestDeleteWaitsForALiveHostThatHasNotReportedToTheLeader(t *testing.T) {
 	})
 }
 
+func TestRemovalOfASingletonWaitsForTheLeaseOfAHostThatIsCutOff(t *testing.T) {
+	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
+	for _, line := range []string{"delete single --yes", "delete shop/ --yes", "apply - --set shop --prune --yes", "stop single"} {
+		t.Run(line, func(t *testing.T) {
+			virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1, Labels: disks, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+				m.Form()
+				single := preferringH3("single")
+				single.Count, single.Singleton = nil, true
+				expect(t, m, 0, "is ready", declared(t, single, "1"), "apply - --set shop")
+
+				// The next leader has no report of the copy.
+				m.Isolate(m.Host("h3"))
+				m.Host("h1").Kill()
+				m.Host("h1").Start()
+				m.Leader(m.Host("h1"), m.Host("h2"))
+				wantProcesses(t, m, "single", 1)
+				expect(t, m, 0, "", declared(t, virtual.App("site", 1), "1"), line)
+				wantProcesses(t, m, "single", 0)
+
+				m.Heal()
+				m.AwaitMembers(2*time.Minute, 3)
+			})
+		})
+	}
+}
+
 func TestDrainAndPruneAreUnconfirmedWhileAHostIsCutOff(t *testing.T) {
 	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1, Labels: disks, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
