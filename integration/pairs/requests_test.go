@@ -131,8 +131,8 @@ func (h *history) do(r request) outcome {
 	calm := h.isCalm()
 	o := h.ask(r, m)
 	if refused(o.err) && h.world.agent(r.host) != nil {
-		h.refusal = o.err
-		if o = h.askAgain(r, o, calm); refused(o.err) {
+		if o = h.askAgain(r, o, calm); refused(o.err) { // an accepted repetition outdates the advice of the refusal
+			h.refusal = o.err
 			o = h.acceptRisks(r, m, o)
 		}
 	}
