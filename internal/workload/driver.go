@@ -40,11 +40,12 @@ func (id CopyID) Compare(other CopyID) int {
 	return cmp.Or(cmp.Compare(id.App, other.App), cmp.Compare(id.N, other.N))
 }
 
-// ParseCopyID parses the form APP/NUMBER, which CopyID.String returns.
+// ParseCopyID parses the form APP/NUMBER, which CopyID.String returns. A name with a leading dot is no app: the agent's own
+// directories have such names, beside those of the apps.
 func ParseCopyID(s string) (CopyID, error) {
 	app, n, ok := strings.Cut(s, "/")
 	num, err := strconv.Atoi(n)
-	if !ok || err != nil || app == "" || num < 0 {
+	if !ok || err != nil || app == "" || app[0] == '.' || num < 0 {
 		return CopyID{}, fmt.Errorf("copy %q: want APP/NUMBER", s)
 	}
 	return CopyID{App: app, N: num}, nil

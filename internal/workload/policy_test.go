@@ -70,7 +70,7 @@ func TestExitDescriptionNamesCodeOrSignalAndRunTime(t *testing.T) {
 }
 
 func TestCopyIDParsing(t *testing.T) {
-	for _, bad := range []string{"", "web", "web/", "/1", "web/-1", "web/x", "web/1/2"} {
+	for _, bad := range []string{"", "web", "web/", "/1", "web/-1", "web/x", "web/1/2", ".data/1"} {
 		if id, err := ParseCopyID(bad); err == nil {
 			t.Errorf("%q read as %v", bad, id)
 		}

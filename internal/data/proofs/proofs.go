@@ -8,10 +8,11 @@ package proofs
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -130,10 +131,10 @@ func (t *Prover) runProofAndReport(ctx context.Context, assigned state.HostAssig
 func (t *Prover) removeScratchFiles() {
 	err := transfer.Remove(t.cfg.ImageDir)
 	for _, apps := range t.cfg.AppDirs {
-		dirs, _ := filepath.Glob(filepath.Join(apps, "*", "[0-9]*")) // the pattern is valid
+		dirs, _ := fs.Glob(os.DirFS(apps), "*/[0-9]*") // the pattern is valid
 		for _, dir := range dirs {
-			if n, _ := strconv.Atoi(filepath.Base(dir)); (workload.CopyID{N: n}).IsRestoreTest() {
-				err = errors.Join(err, transfer.Remove(dir))
+			if id, notACopy := workload.ParseCopyID(dir); notACopy == nil && id.IsRestoreTest() {
+				err = errors.Join(err, transfer.Remove(filepath.Join(apps, dir)))
 			}
 		}
 	}

@@ -19,7 +19,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -280,7 +279,7 @@ func (s *Store) Purge(id workload.CopyID) error {
 func (s *Store) Copies(app string) []workload.CopyID { return copiesIn(s.root, app) }
 
 func copiesIn(root *os.Root, app string) (ids []workload.CopyID) {
-	if _, err := workload.ParseCopyID(app + "/0"); err != nil || strings.HasPrefix(app, ".") {
+	if _, err := workload.ParseCopyID(app + "/0"); err != nil {
 		return nil
 	}
 	copies, _ := fs.ReadDir(root.FS(), app) // no directory: no output
