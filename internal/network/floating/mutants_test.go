@@ -53,7 +53,7 @@ var seededBugs = []mutanttest.Bug{
 		Name: "a host that is emptied keeps it", File: "internal/network/floating/manager.go",
 		Old: "m.state.leases, m.state.evacuating = next, m.state.shuttingDown || assignments.Drain == " +
 			"topology.DrainDraining || assignments.Drain == topology.DrainDrained || assignments.Gone != nil",
-		New: "m.state.leases, m.state.evacuating = next, assignments.Gone != nil",
+		New: "m.state.leases, m.state.evacuating = next, assignments.Drain == topology.DrainDrained || assignments.Gone != nil",
 	},
 	{
 		Name: "it is kept when nobody wants it", File: "internal/network/floating/claim.go",
