@@ -176,10 +176,11 @@ func (h host) await(what string, cond func() bool) {
 	waittest.For(h.t, what, waittest.True(cond))
 }
 
+// apply declares apps. Each driver's test uses the same names, and wants none of the earlier files.
 func (h host) apply(text string) {
 	h.t.Helper()
 	h.WriteFile(h.t, "/root/app.hcl", []byte(text))
-	h.must("ganglion", "apply", "--detach", "/root/app.hcl")
+	h.must("ganglion", "apply", "--detach", "--accept", "empty-start", "/root/app.hcl")
 }
 
 // restartAgent restarts the agent with more lines in the section [Service] of its unit.
