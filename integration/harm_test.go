@@ -274,6 +274,10 @@ func loseLargePackets(t *testing.T) {
 	c.awaitOutput([]string{"why", "web"}, ".diverted", "mtu", c.front.Name)
 	awaitBackends(t, c.front, "web", 2)
 	c.wantNoneLate("/large", 20*time.Second)
+
+	// The reports of an open connection are small, and still arrive. A new connection needs large packets.
+	c.victim.Kill()
+	c.victim.StartAgent()
 	c.awaitOutput([]string{"status", "--check=warning"}, "MTU", "App cache presumably runs")
 	if out, _, code := c.leader.CLI("status", "--check"); code != 0 || c.mustGet(cache) != before {
 		t.Errorf("the cache serves small answers, and has a critical trouble or was moved:\n%s", out)
