@@ -57,7 +57,8 @@ func (h *history) judge() {
 	h.judgeSeals()
 	h.judgeWriters()
 	h.judgeEnds()
-	if i := slices.IndexFunc(h.book.runs, func(r *run) bool { return r.generation > maxCommits }); i >= 0 {
+	// The high half of a log index counts the recoveries of the quorum.
+	if i := slices.IndexFunc(h.book.runs, func(r *run) bool { return uint32(r.generation) > maxCommits }); i >= 0 {
 		h.t.Errorf("the mesh has decided in a loop: %s was placed by commit %d", h.book.runs[i].id, h.book.runs[i].generation)
 	}
 	for l, runs := range h.book.ledgers() {
