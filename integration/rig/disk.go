@@ -53,11 +53,24 @@ func (d *Disk) must(err error) {
 func (d *Disk) run(argv ...string) { d.must(tiertest.Run("/", argv...)) }
 func (d *Disk) mount()             { d.run("mount", "-o", "loop,noinit_itable", d.image, d.host.DataDir()) }
 
+// mountPoint returns the data directory, and ends the test if the disk is not mounted there. A fault would otherwise hit the
+// machine's own file system.
+func (d *Disk) mountPoint() string {
+	const loopMajor = 7
+	var dir, parent unix.Stat_t
+	path := d.host.DataDir()
+	d.must(errors.Join(unix.Stat(path, &dir), unix.Stat(filepath.Dir(path), &parent)))
+	if dir.Dev == parent.Dev || unix.Major(dir.Dev) != loopMajor {
+		d.must(fmt.Errorf("no loop device is mounted at %s", path))
+	}
+	return path
+}
+
 // CutPower is Host.Crash, and also loses what the host has not flushed.
 func (d *Disk) CutPower() {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
 	d.host.Crash()
-	top, err := os.Open(d.host.DataDir())
+	top, err := os.Open(d.mountPoint())
 	d.must(err)
 	d.must(errors.Join(unix.IoctlSetPointerInt(int(top.Fd()), shutdown, noLogFlush), top.Close(), unix.Unmount(top.Name(), unix.MNT_DETACH)))
 	// The mount namespaces of other hosts' copies may keep the old device in use.
@@ -80,13 +93,13 @@ func (d *Disk) Written() int64 {
 
 // Hang makes every write wait until the end of the test.
 func (d *Disk) Hang() {
-	d.run("fsfreeze", "--freeze", d.host.DataDir())
+	d.run("fsfreeze", "--freeze", d.mountPoint())
 	d.host.rig.t.Cleanup(func() { d.run("fsfreeze", "--unfreeze", d.host.DataDir()) })
 }
 
 // LeaveRoom fills the disk up to so many free bytes. A negative number frees that room again.
 func (d *Disk) LeaveRoom(free int64) {
-	path := filepath.Join(d.host.DataDir(), "lost+found", "ballast")
+	path := filepath.Join(d.mountPoint(), "lost+found", "ballast")
 	if d.must(os.RemoveAll(path)); free < 0 {
 		d.run("sync", "--file-system", d.host.DataDir()) // or a loss of power would bring it back
 		return
@@ -104,7 +117,7 @@ func (d *Disk) LeaveRoom(free int64) {
 
 // LeaveInodes is like LeaveRoom, for inodes.
 func (d *Disk) LeaveInodes(free int) {
-	dir := filepath.Join(d.host.DataDir(), "lost+found", "empty-files")
+	dir := filepath.Join(d.mountPoint(), "lost+found", "empty-files")
 	if d.must(os.RemoveAll(dir)); free < 0 {
 		d.run("sync", "--file-system", d.host.DataDir())
 		return
