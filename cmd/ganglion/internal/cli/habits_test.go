@@ -60,8 +60,8 @@ func TestEveryAppCommandAcceptsProjectSlashService(t *testing.T) {
 				t.Errorf("%s:\nwith the app: %+v\nwith the service: %+v", line, got[0], got[1])
 			}
 		}
-		expect(t, m, 1, "there is no project blog", "", "logs blog/db")
-		expect(t, m, 1, "there is no project blog", "", "reflex mute --on app:blog/db --for 1m")
+		expect(t, m, 1, `there is no project "blog"`, "", "logs blog/db")
+		expect(t, m, 1, `there is no project "blog"`, "", "reflex mute --on app:blog/db --for 1m")
 		expect(t, m, exitUsage, "want a number", "", "logs shop-db/x")
 	})
 }

@@ -114,7 +114,7 @@ func TestCommandsAcceptProjectNames(t *testing.T) {
 			{"status my_wiki/db", 0, "my-wiki-db/0"},
 			{"status db", exitUsage, "db stands for several apps; name one: my_wiki/db, shop/db"},
 			{"status shop/cache", 1, "project shop has no service cache; it has shop/db, shop/web"},
-			{"status blog/", 1, "there is no project blog"},
+			{"status blog/", 1, `there is no project "blog"`},
 			{"status web/0", exitUsage, "it is a copy"},
 			{"history shop", 0, "RELEASE"},
 			{"history shop/db", 0, "VERSION"},

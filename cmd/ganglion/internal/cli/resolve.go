@@ -124,10 +124,10 @@ func (c *cli) resolveName(ctx context.Context, operation, typed string, allowPro
 	case s.app != "":
 		s.target, err = parseAppOrCopy(operation, s.String())
 	case whole && allowProject && resolvableNamePattern().MatchString(typed) && c.canListProjects(ctx):
-		err = api.Errorf(api.CodeNotFound, "%s: there is no project %s (ganglion status)", operation, project)
+		err = api.Errorf(api.CodeNotFound, "%s: there is no project %q (ganglion status)", operation, project)
 	case isServiceName(typed) && c.isUnknownName(ctx, typed):
 		project, _, _ = strings.Cut(typed, "/")
-		err = api.Errorf(api.CodeNotFound, "%s: there is no project %s (ganglion status); the apps of a deleted one go by their own names", operation, project)
+		err = api.Errorf(api.CodeNotFound, "%s: there is no project %q (ganglion status); the apps of a deleted one go by their own names", operation, project)
 	default:
 		s.target, err = parseAppOrCopy(operation, typed)
 	}
