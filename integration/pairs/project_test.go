@@ -242,12 +242,16 @@ func (l appsLeft) areListedIn(output string) bool {
 // doAndJudge runs a request on the project, and checks two invariants. After a success no app is left. After a failure that is
 // not one of the wait, the request has changed nothing, or its error names each app that is left.
 func (h *history) doAndJudge(r request, findLeft func() appsLeft) outcome {
+	// This status precedes the orders, so it lacks each rollback that they lack.
+	if h.status() != nil {
+		return outcome{err: errNoAgent}
+	}
+	seenBefore := h.seen
 	before, err := h.orders()
 	if err != nil {
 		return outcome{err: errNoAgent}
 	}
 
-	seenBefore := h.seen
 	o := h.do(r)
 	after, err := h.orders()
 	if err != nil {

@@ -251,6 +251,8 @@ func (h *history) askByCommand(ctx context.Context, tap *tap, r request, advised
 		return errors.New(output)
 	case exit == exitUsage:
 		return api.Errorf(api.CodeInvalid, "%s", output)
+	case tap.failure == "" && strings.Contains(output, "there is no project"): // the command has read a list, so no request has failed
+		return api.Errorf(api.CodeNotFound, "%s", output)
 	case tap.failure == api.CodeInvalid || tap.failure == api.CodeUnknown:
 		h.t.Errorf("%s has exited with %d after an error with the code %s: %s", r.line, exit, tap.failure, output)
 	}
