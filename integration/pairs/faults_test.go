@@ -68,7 +68,7 @@ func (h *history) inject(f *fault) *fault {
 	h.lookAtMirrors()
 	if f.undo != nil {
 		h.say("fault: %s %s %s", f.kind, f.host, f.peer)
-		h.refusal = nil // its advice could not foresee the fault
+		h.refusal = nil // a new fault outdates the advice of an earlier refusal
 	}
 	f.from, h.faults = time.Now(), append(h.faults, f)
 	return f

@@ -151,8 +151,13 @@ func (g gap) covers(p permit) bool {
 	if p.host != "" { // the data may leave the host before a copy has run on it
 		return g.placed().Before(p.at.Add(recovery))
 	}
-	s, owner := g.shapeOf(g.after.app()), g.after.owner()
-	return p.copy == owner || p.copy == appOf(owner) || p.withGroup && (s.kind == group || s.kind == replicas) && s == g.shapeOf(appOf(p.copy))
+	return g.isPermitFor(p, g.after.ledgerID)
+}
+
+// isPermitFor reports whether a permit names the owner of a ledger, its app or its group.
+func (h *history) isPermitFor(p permit, l ledgerID) bool {
+	s, owner := h.shapeOf(l.app()), l.owner()
+	return p.copy == owner || p.copy == appOf(owner) || p.withGroup && (s.kind == group || s.kind == replicas) && s == h.shapeOf(appOf(p.copy))
 }
 
 // keeps checks that the gap is as a permit has announced it.

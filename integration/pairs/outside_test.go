@@ -132,7 +132,9 @@ func (h *history) checkBackedUp(s success, target string) {
 		if owner != target && appOf(owner) != target || !r.from.Before(s.begun.Add(-slack)) || r.to.Before(s.at.Add(-slack)) || h.troubled(r.host, s.begun, s.at) {
 			continue
 		}
-		restored := func(p permit) bool { return p.kind == chosenData && p.at.After(r.from) && p.at.Before(s.begun) }
+		restored := func(p permit) bool {
+			return p.kind == chosenData && h.isPermitFor(p, r.ledger) && p.at.After(r.from) && p.at.Before(s.begun)
+		}
 		if r.to.Before(s.begun) && slices.ContainsFunc(h.permits, restored) { // a restore has just ended the run
 			continue
 		}

@@ -242,7 +242,7 @@ func (l appsLeft) areListedIn(output string) bool {
 // doAndJudge runs a request on the project, and checks two invariants. After a success no app is left. After a failure that is
 // not one of the wait, the request has changed nothing, or its error names each app that is left.
 func (h *history) doAndJudge(r request, findLeft func() appsLeft) outcome {
-	// This status precedes the orders, so it lacks each rollback that they lack.
+	// Read the status before the orders. Otherwise a rollback between the two reads would count as a change by the request.
 	if h.status() != nil {
 		return outcome{err: errNoAgent}
 	}
