@@ -30,26 +30,29 @@ func (m *Manager) WatchLoad(app string) {
 }
 
 // watchLoad begins a watch of the running instance in place of an earlier one. It needs an HTTP check.
-func (c *healthChecker) watchLoad() {
+func (c *healthChecker) watchLoad(slowAfter func(check int) time.Duration) {
 	check := slices.IndexFunc(c.probes, func(p probe) bool { return p.awaitsLateAnswer })
 	if check < 0 {
 		return
 	}
 
 	c.stopLoadWatch()
-	instanceCtx, p := c.instanceCtx, c.probes[check]
+	instanceCtx, p, limit := c.instanceCtx, c.probes[check], slowAfter(check)
 	ctx, cancel := context.WithTimeout(instanceCtx, loadWatchTime)
 	c.endLoadWatch = cancel
-	report := func(waited time.Duration) {
+	probeOnce := func() {
+		if answersWithin(ctx, p, limit) || ctx.Err() != nil {
+			return
+		}
 		select {
-		case c.results <- probeResult{instanceCtx: instanceCtx, result: workload.Probed{Check: check, OnlyTime: true, Took: waited}}:
+		case c.results <- probeResult{instanceCtx: instanceCtx, result: workload.Probed{Check: check, Slow: true}}:
 		case <-ctx.Done():
 		}
 	}
 	c.wg.Go(func() {
 		defer cancel()
 		for sleep.For(ctx, loadProbeInterval) {
-			reportWaitingTime(ctx, p, report)
+			c.wg.Go(probeOnce) // a probe that waits must not delay the next, because the queue grows meanwhile
 		}
 	})
 }
@@ -60,24 +63,11 @@ func (c *healthChecker) stopLoadWatch() {
 	}
 }
 
-// reportWaitingTime runs a probe, and calls report at each loadProbeInterval until the probe ends.
-func reportWaitingTime(ctx context.Context, p probe, report func(waited time.Duration)) {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+// answersWithin reports whether a probe ends in time. The regular probes judge the answer.
+func answersWithin(ctx context.Context, p probe, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	begun, ended := time.Now(), make(chan struct{})
-	go func() {
-		defer close(ended)
-		_ = p.runCatchingPanics(ctx) // the regular probes judge the answer
-	}()
-
-	tick := time.NewTicker(loadProbeInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			report(time.Since(begun))
-		case <-ended:
-			return
-		}
-	}
+	begun := time.Now()
+	_ = p.runCatchingPanics(ctx)
+	return time.Since(begun) < limit
 }

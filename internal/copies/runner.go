@@ -181,7 +181,7 @@ func (r *runner) run(ctx context.Context) {
 			}
 		case <-r.checks.loadWatchAsked:
 			if r.handle != nil {
-				r.checks.watchLoad()
+				r.checks.watchLoad(r.sup.SlowAfter)
 			}
 		case n := <-r.dumpLoad.updates:
 			wake = r.handleDumpLoadProgress(ctx, n)

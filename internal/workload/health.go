@@ -111,9 +111,9 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 		c.recordLateAnswer(now)
 		return
 	}
-	if result.OnlyTime {
+	if result.Slow {
 		if c.passed {
-			c.recordWait(now, result.Took)
+			c.recordSlowAnswer(now)
 		}
 		return
 	}
@@ -199,12 +199,14 @@ func (c *checkState) recordTimelyAnswer(now time.Time, took time.Duration) {
 	if !c.passed || took < c.quickest {
 		c.quickest = took
 	}
-	c.recordWait(now, took)
+	if took > c.quickest+slowAfter {
+		c.recordSlowAnswer(now)
+	}
 }
 
-// recordWait records how long a probe has waited for its answer. A long wait shows that requests queue at the copy.
-func (c *checkState) recordWait(now time.Time, waited time.Duration) {
-	if until := now.Add(brieflyBusyFor); waited > c.quickest+slowAfter && until.After(c.busyUntil) {
+// recordSlowAnswer records that a probe has waited so long that requests must be queuing at the copy.
+func (c *checkState) recordSlowAnswer(now time.Time) {
+	if until := now.Add(brieflyBusyFor); until.After(c.busyUntil) {
 		c.busyUntil = until
 	}
 }

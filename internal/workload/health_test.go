@@ -186,14 +186,13 @@ func TestCopyIsBusyWhenItsCheckSlowsDown(t *testing.T) {
 func TestSlowExtraProbeMarksACopyBusyWithoutFailingItsCheck(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(1, 0), false)
 	h.recordProbeResult(epoch, Probed{Outcome: Passed, Took: 100 * time.Millisecond})
-	for _, wait := range []struct {
-		took time.Duration
-		busy bool
-	}{{500 * time.Millisecond, false}, {750 * time.Millisecond, true}} {
-		h.recordProbeResult(epoch, Probed{OnlyTime: true, Took: wait.took})
-		if fails, _ := h.longestFailureStreak(); h.isBusy() != wait.busy || fails > 0 || !h.isReady(epoch) || h.trafficDivertReason() != "" {
-			t.Errorf("after a wait of %v: busy is %v, with %d failures", wait.took, h.isBusy(), fails)
-		}
+	if limit := (&Supervisor{health: h}).SlowAfter(0); limit != 500*time.Millisecond || h.isBusy() {
+		t.Errorf("a probe is slow after %v, and busy is %v", limit, h.isBusy())
+	}
+
+	h.recordProbeResult(epoch, Probed{Slow: true})
+	if fails, _ := h.longestFailureStreak(); !h.isBusy() || fails > 0 || !h.isReady(epoch) || h.trafficDivertReason() != "" {
+		t.Errorf("after a slow probe: busy is %v, with %d failures", h.isBusy(), fails)
 	}
 }
 

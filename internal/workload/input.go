@@ -69,8 +69,8 @@ type (
 		Late    bool // a probe that has timed out has passed after all; this is its second result
 		// Took is how long an HTTP probe needed to pass. It is zero for other probes, whose time says nothing about the load.
 		Took time.Duration
-		// OnlyTime marks an extra probe, which has waited for Took and has no outcome.
-		OnlyTime bool
+		// Slow marks an extra probe that got no answer within Supervisor.SlowAfter. It has no outcome.
+		Slow bool
 	}
 	// PortsProbed reports the result of a ProbePorts action.
 	PortsProbed struct {

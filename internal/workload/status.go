@@ -52,6 +52,14 @@ func (l *ReadinessLoss) record(now, readySince time.Time, why reason) {
 	}
 }
 
+// SlowAfter returns how long a probe of a check may take before the copy counts as busy. The check is an index in Policy.Checks.
+func (s *Supervisor) SlowAfter(check int) time.Duration {
+	if check >= len(s.health.checks) {
+		return slowAfter
+	}
+	return s.health.checks[check].quickest + slowAfter
+}
+
 // Status returns the current status.
 func (s *Supervisor) Status() Status {
 	st := Status{
