@@ -111,6 +111,15 @@ func (c *harmMesh) mustGet(v *visitor) (process string) {
 	return process
 }
 
+// countServingCopies returns how many copies answer some requests to an address.
+func (c *harmMesh) countServingCopies(addr string) int {
+	processes := map[string]bool{}
+	for range 40 {
+		processes[c.mustGet(c.client(addr))] = true
+	}
+	return len(processes)
+}
+
 // load sends requests at a fixed rate, also while earlier ones hang. It returns their times, and their errors.
 func (v *visitor) load(path string, perSecond int, length time.Duration) (took []time.Duration, err error) {
 	n := perSecond * int(length/time.Second)
@@ -211,6 +220,11 @@ func sufferAShortFault(t *testing.T) {
 
 			repair := fault(c)
 			c.wantNoneLate("/", 8*time.Second)
+			if name == "full disk" {
+				if reads, connections := c.countServingCopies(c.ingress()), c.countServingCopies(c.web); reads != 3 || connections != 2 {
+					c.Errorf("%d copies serve reads at the ingress and %d the service address, want 3 and 2", reads, connections)
+				}
+			}
 			repair()
 			c.wantNoneLate("/", 20*time.Second)
 			if c.mustGet(cache) != before {

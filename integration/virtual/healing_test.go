@@ -148,6 +148,8 @@ func TestSelfHealingDoesNoMoreHarmThanTheFaultInKnownRiskyCases(t *testing.T) {
 		"a cordon of most copies":          drawHealingHistory(155),
 		"a cordon and clients that retry":  drawHealingHistory(51),
 		"a cordon of a silent old leader":  drawHealingHistory(4282963911),
+		"a cordon, peaks and retries":      drawHealingHistory(6252450),
+		"the same, at a service address":   drawHealingHistory(6253174),
 	} {
 		t.Run(name, func(t *testing.T) {
 			with, without := compareHealing(t, h, 1, false)

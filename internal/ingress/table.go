@@ -43,6 +43,9 @@ func buildTable(o *state.IngressOrder, view names.View) proxy.Table {
 		}
 		addBackends(t.Backends, route, port.Backends)
 		addBackends(t.Spares, route, port.Spares)
+		for i, b := range port.Spares {
+			t.Spares[route.Target()][i].Reads = slices.Contains(port.Readers, b)
+		}
 		addBackends(t.Doubted, route, port.Doubted)
 		addBackends(t.Lost, route, port.Lost)
 	}

@@ -10,7 +10,7 @@ import (
 type choice struct {
 	*backend      // nil if no copy is left
 	pinned   bool // the client's sticky cookie names the copy
-	trial    bool // the copy is ejected, and may well fail
+	trial    bool // the copy is ejected or on standby, and may well fail
 }
 
 // chooseCopy returns the copy that the request's sticky cookie names, or else the pool's next copy.
@@ -32,15 +32,17 @@ func (e *exchange) nextCopy(p *pool) choice {
 	if b := e.substituteCopy(p, now); b != nil {
 		return choice{backend: b}
 	}
-	if len(p.withSpares) > len(p.backends) && slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.needsHelp() }) {
-		rotation = p.withSpares
+	sparesHelp := false
+	if len(p.withSpares) > len(p.backends) {
+		rotation, sparesHelp = p.withSpares, slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.needsHelp() })
 	}
 
 	var neighbour, outlier, avoided *backend
 	turn, n := p.turn.Add(1), uint32(len(rotation))
 	for i := range n {
 		b := &rotation[(turn%n+i)%n]
-		if e.hasTried(b) {
+		onlyReads := b.standby && !sparesHelp
+		if e.hasTried(b) || onlyReads && !e.mayReadFrom(b) {
 			continue
 		}
 		if e.hasTriedHostOf(b) {
@@ -58,15 +60,23 @@ func (e *exchange) nextCopy(p *pool) choice {
 			avoided = cmp.Or(avoided, b)
 		default:
 			p.turn.Add(i) // advance past skipped copies, or the copy after them would get their share too
-			if !ejected && b.health.isBusy() {
+			if !ejected && !onlyReads && b.health.isBusy() {
 				b = e.shortestQueue(rotation, b, now)
 			}
-			return choice{backend: b, trial: ejected}
+			return choice{backend: b, trial: ejected || onlyReads}
 		}
 	}
 
 	// An ejected copy at least accepts connections, so it comes before one whose dial has failed.
 	return choice{backend: cmp.Or(neighbour, e.untriedSpare(p), outlier, avoided)}
+}
+
+// mayReadFrom reports whether the request may go to a spare whose help no other copy needs yet. A spare that waits for that need
+// stays idle for the first seconds of a peak, and clients that retry can turn the resulting queues into a lasting overload.
+// The request must write nothing, so that another copy can answer it. It must also begin no session on a copy that may have to move.
+func (e *exchange) mayReadFrom(spare *backend) bool {
+	return spare.reads && e.repeatable && len(e.tried) == 0 && !e.sticky && e.request.Header.Get("Upgrade") == "" &&
+		spare.health.failures().count == 0
 }
 
 // shortestQueue returns the copy to take in place of a busy one: the one of its version at which the fewest requests wait. A

@@ -49,6 +49,7 @@ type backend struct {
 	copy    int
 	host    string // empty in the table of an earlier release
 	standby bool   // the mesh diverts new traffic from the copy
+	reads   bool   // see Backend.Reads
 }
 
 // newPool builds the pool of a route. Copies that were in the previous routing table keep their connections and health
@@ -66,7 +67,7 @@ func (s *Server) newPool(r Route, t Table, oldEndpoints map[netip.AddrPort]*endp
 				s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
 			}
 			s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
-			p.all = append(p.all, backend{s.endpoints[b.Addr], s.counters.counterFor(r.App, b.Version), b.Copy, b.Host, standby})
+			p.all = append(p.all, backend{s.endpoints[b.Addr], s.counters.counterFor(r.App, b.Version), b.Copy, b.Host, standby, b.Reads})
 		}
 		return p.all
 	}

@@ -71,4 +71,5 @@ type Backend struct {
 	Version string         `json:"version,omitempty"`
 	Copy    int            `json:"copy,omitempty"` // the copy's number
 	Host    string         `json:"host,omitempty"`
+	Reads   bool           `json:"reads,omitempty"` // a spare that gets its share of GET and HEAD until it fails a request
 }

@@ -177,6 +177,71 @@ func TestStandbyBackendTakesLoadFromAFailingOne(t *testing.T) {
 	})
 }
 
+// divertWrites moves the first copy to the spares, as a broken disk does.
+func (s *shop) divertWrites() {
+	s.table.Backends["web:http"][0].Reads = true
+	s.divert()
+}
+
+func TestSpareOnABrokenDiskServesReadsUntilItFailsOne(t *testing.T) {
+	withShop(t, false, func(t *testing.T, s *shop) {
+		s.divertWrites()
+		want(t, "reads of the spare", strings.Count(s.visit(), "0"), len(s.users)/3)
+
+		s.broken[0].Store(true)
+		if got := s.visit(); strings.ContainsAny(got, "0x") {
+			t.Errorf("while the spare fails, the requests went to %s", got)
+		}
+		s.broken[0].Store(false)
+		want(t, "reads of the spare after its failure", strings.Count(s.visit(), "0"), 0)
+	})
+}
+
+func TestSpareOnABrokenDiskGetsNoWriteAndNoSession(t *testing.T) {
+	for name, c := range map[string]struct {
+		method, upgrade string
+		sticky          bool
+	}{
+		"a POST":         {method: "POST"},
+		"a WebSocket":    {method: "GET", upgrade: "websocket"},
+		"a sticky route": {method: "GET", sticky: true},
+	} {
+		withShop(t, c.sticky, func(t *testing.T, s *shop) {
+			s.divertWrites()
+			var copies string
+			for range 12 {
+				req, answer := httptest.NewRequest(c.method, "http://web.test/", nil), httptest.NewRecorder()
+				if c.upgrade != "" {
+					req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {c.upgrade}}
+				}
+				s.ServeHTTP(answer, req)
+				copies += answer.Body.String()
+			}
+			if strings.Count(copies, "1") != 6 || strings.Count(copies, "2") != 6 {
+				t.Errorf("%s: the requests went to %s", name, copies)
+			}
+		})
+	}
+}
+
+func TestSpareThatHangsDelaysOnlyOneRead(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		spare := r.copy("v1", func(_ http.ResponseWriter, req *http.Request) { <-req.Context().Done() })
+		spare.Reads = true
+		table := web(r.copy("v1", says("a")))
+		table.Spares = map[string][]Backend{"web:http": {spare}}
+		r.SetTable(table)
+
+		c, begun := r.client(1), time.Now()
+		for range 10 {
+			want(t, "the answer", get(c).body, "a")
+		}
+		if took := time.Since(begun); took < lateAfter || took >= 2*lateAfter {
+			t.Errorf("the requests took %v", took)
+		}
+	})
+}
+
 func TestStandbyBackendIsIdleUntilAnotherIsBusy(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var delay atomic.Int64

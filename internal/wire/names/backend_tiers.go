@@ -56,6 +56,11 @@ func (l LocalHostState) rankBackend(c Copy, addr netip.AddrPort, routesByRole bo
 	return inService
 }
 
+// allowsReads reports whether a cordon gives no reason to keep reads from the copies on its host.
+func allowsReads(c topology.Cordon) bool {
+	return c == topology.CordonDisk || c == topology.CordonDiskFull || c == topology.CordonReturning
+}
+
 // PathsTo returns the network path to each port of a ready copy on another host, keyed by the port's address.
 func (t Table) PathsTo(o LocalHostState) map[netip.AddrPort]reach.Path {
 	paths := map[netip.AddrPort]reach.Path{}

@@ -96,6 +96,25 @@ func TestCordonedBackendTakesOverflowTraffic(t *testing.T) {
 	}
 }
 
+func TestCordonForADiskLetsItsCopiesServeReads(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h1", "h2", "h3")
+	table, o := Build(m.state, m.reports("h1", "h2", "h3"), Table{}), observer("h9", Reported{})
+	for cause, want := range map[topology.Cordon]int{
+		topology.CordonDisk: 1, topology.CordonDiskFull: 1, topology.CordonReturning: 1,
+		topology.CordonRule: 0, topology.CordonUnreachable: 0, "a later cause": 0,
+	} {
+		o.Cordons, o.Paths = map[string]topology.Cordon{"h3": cause}, nil
+		if port := table.View(o).Services[0].Ports[0]; len(port.Spares) != 1 || !slices.Equal(port.Readers, port.Spares[:want]) {
+			t.Errorf("%s: %+v", cause, port)
+		}
+		o.Paths = map[reach.Path]reach.PathState{{Host: "h3"}: reach.PathFlapping}
+		if port := table.View(o).Services[0].Ports[0]; len(port.Readers) > 0 {
+			t.Errorf("%s, on an unsteady path: %+v", cause, port)
+		}
+	}
+}
+
 func TestCordonedHostsKeepTheirTrafficIfTheyRunMostCopies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2", "h3")

@@ -82,6 +82,9 @@ type Port struct {
 	// their host or its path is avoided. A port that routes by role has neither.
 	Spares  []Backend `json:"-"`
 	Doubted []Backend `json:"-"`
+	// Readers lists those of Spares that may well serve requests that write nothing: the disk of their host is broken, or the
+	// cause of its cordon has ended.
+	Readers []Backend `json:"-"`
 	// Lost lists the copies on failed hosts while other copies serve. They may still run, if only their agent is away.
 	Lost []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
@@ -257,7 +260,7 @@ func (l LocalHostState) portOf(c Copy, port string) netip.AddrPort {
 func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) Port {
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
-	var kept []Backend
+	var kept, readers []Backend
 	busy := false
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
@@ -266,6 +269,9 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 		s := l.rankBackend(c, b.Addr, p.Selected)
 		busy = busy || c.Busy && s == inService
+		if s == cordoned && allowsReads(l.Cordons[c.Host]) {
+			readers = append(readers, b)
+		}
 		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
@@ -297,6 +303,7 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		port.Down = port.Backends
 	case !p.Selected:
 		port.Spares, port.Doubted, port.Lost = byTier[avoided], append(byTier[doubtful], byTier[unreachable]...), byTier[hostDown]
+		port.Readers = slices.DeleteFunc(readers, func(b Backend) bool { return !slices.Contains(port.Spares, b) })
 	}
 	return port
 }
