@@ -102,9 +102,13 @@ func (h *history) handOn() {
 // rollBackProject expects all or nothing, because no service is pruned that a rollback could miss.
 func (h *history) rollBackProject(by user, agrees bool) error {
 	req := api.SetRollbackRequest{RollbackRequest: api.RollbackRequest{PartVolumes: agrees}}
+	risks := rollbackRisks
+	if h.releases > 1 { // the rollback may skip a release, and with it a value of the secret
+		risks = append(slices.Clip(risks), api.RiskOldSecret)
+	}
 	return h.doAndJudge(request{
 		line: "rollback " + project + flagIf(agrees, "--yes"), route: projectRoute + "rollback", body: &req, by: by, ending: atCommit,
-		risks: rollbackRisks, accept: func(kinds []api.RiskKind) { req.Accept = kinds },
+		risks: risks, accept: func(kinds []api.RiskKind) { req.Accept = kinds },
 		send: func(ctx context.Context, c *client.Client) (waitFunc, error) {
 			return waitOfSet(c.RollbackSet(ctx, project, req))
 		},

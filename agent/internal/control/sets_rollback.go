@@ -135,9 +135,15 @@ func findRollbackTarget(st *state.State, set string, apps []state.App, number in
 	case p.Releases[last].RollbackTo != 0:
 		return findRelease(p, set, p.Releases[last].RollbackTo)
 	}
+
+	newest := p.Last
 	for i, r := range slices.Backward(p.Releases[:last]) {
-		if r.Outcome == topology.ReleaseDone && !wasAppRolledBackBetween(apps, r, p.Releases[i+1]) {
+		switch {
+		case r.Number > newest:
+		case r.Outcome == topology.ReleaseDone && !wasAppRolledBackBetween(apps, r, p.Releases[i+1]):
 			return r, nil
+		case r.RollbackTo != 0 && r.Outcome != topology.ReleaseFailed:
+			newest = r.RollbackTo // a user has rejected the releases in between, even if their rollback did not finish
 		}
 	}
 	return state.StoredRelease{}, api.Errorf(api.CodeRejected, "rollback %s: no earlier release has succeeded; choose one with --to (ganglion history %[1]s)", set)

@@ -174,6 +174,31 @@ func TestRollbackSkipsAReleaseThatAUserHasTakenBack(t *testing.T) {
 	})
 }
 
+func TestRollbackSkipsTheReleasesThatAnUnfinishedRollbackHasLeft(t *testing.T) {
+	for name, c := range map[string]struct {
+		rollbacks []string
+		want      string
+	}{
+		"one release back":  {[]string{"--detach"}, "returns to release 2"},
+		"two releases back": {[]string{"--to 1 --detach"}, "returns to release 1"},
+		"back and forth":    {[]string{"--to 1", "--to 3 --detach"}, "returns to release 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onMeshWithPassword(t, func(t *testing.T, m *virtual.Mesh) {
+				for _, version := range []string{"1", "2", "3"} {
+					expect(t, m, 0, "", webRelease(t, version), applyShop)
+				}
+				for _, flags := range c.rollbacks {
+					expect(t, m, 0, "", "", "rollback shop "+flags)
+				}
+				expect(t, m, 0, "", webRelease(t, "4"), applyShop)
+				expect(t, m, 0, "superseded", "", "history shop")
+				expect(t, m, 0, c.want, "", "rollback shop")
+			})
+		})
+	}
+}
+
 func TestOutcomeOfAReleaseFollowsItsApps(t *testing.T) {
 	type step struct{ stdin, line string }
 	for name, c := range map[string]struct {
