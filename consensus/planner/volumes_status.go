@@ -5,6 +5,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -75,6 +76,10 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			if data.Missing && cs.State == topology.CopyFailed {
 				st.Copies[i].Remedies = sb.recoveryOf(a, home).String()
 				st.Copies[i].Why = missingDataReason(home) + st.Copies[i].Remedies
+			}
+			// After cp has put files back, the host repeats the remedies of the failed start until the next one.
+			if data.Available && home.Checkpoint.Loss.Why != "" && cs.State == topology.CopyFailed && strings.HasPrefix(cs.Why, topology.WhyDataMissing) {
+				st.Copies[i].Why = "its data was missing at its last start; to try again: ganglion restart " + data.Copy
 			}
 			if c := a.copyByNumber(home.N); c != nil && c.obs.LoadFailed && !data.Returns {
 				st.Copies[i].Why += "; to try again: ganglion restart " + data.Copy
@@ -157,7 +162,7 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 
 // missingDataReason names the first volume directory that a copy's host has lost. Only the host's event has the whole path.
 func missingDataReason(home state.Home) string {
-	return "its data is missing: its directory " + home.Checkpoint.Missing.First() + " is gone"
+	return topology.WhyDataMissing + "its directory " + home.Checkpoint.Missing.First() + " is gone"
 }
 
 // awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.

@@ -136,6 +136,9 @@ func (r Remedy) describeAction() string {
 // String formats the remedy as "to EFFECT: COMMAND".
 func (r Remedy) String() string { return "to " + r.Effect() + ": " + r.Command() }
 
+// WhyDataMissing begins the reason of a copy that does not start because its host has lost one of its volumes.
+const WhyDataMissing = "its data is missing: "
+
 // Recovery holds the ways to start a copy whose data is missing or out of reach.
 type Recovery struct {
 	// Remedies has the least harmful remedy first, and for equal harm the one with the newest data. A remedy may be for

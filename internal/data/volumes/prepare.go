@@ -127,7 +127,7 @@ func (mgr *Manager) checkMissingVolume(id workload.CopyID, m copyDirMetadata) er
 	}
 	r := mgr.missingDataRemedies(id)
 	r.Remedies = append(r.Remedies, topology.Remedy{Action: topology.RemedyFiles, Copy: topology.CopyKey(id), Volume: filepath.Base(dir)})
-	return fmt.Errorf("its data is missing: %s is gone%s", filepath.Join(mgr.cfg.Dirs.CopyDir(id), dir), r)
+	return fmt.Errorf(topology.WhyDataMissing+"%s is gone%s", filepath.Join(mgr.cfg.Dirs.CopyDir(id), dir), r)
 }
 
 // missingDataRemedies returns the ways to recover a copy's missing data that this host knows of. The leader's status lists

@@ -103,3 +103,27 @@ func TestCpCanRefillACopyWhoseDataIsMissing(t *testing.T) {
 		findsRows(t, m)
 	})
 }
+
+// A recovery is refused once the data is back, so the status must not go on advising one.
+func TestStatusAdvisesARestartOnceMissingFilesAreBack(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(filesApp("/srv/a"))
+		m.AwaitReady(time.Minute, "db", 1)
+		fillVolumes(t, m)
+		expect(t, m, 0, "stopped", "", "stop db")
+		if err := os.RemoveAll(m.Host("h1").CopyDir("db/0")); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, m, 1, "its data is missing", "", "start db")
+
+		expect(t, m, 0, "", "", "cp "+seedDir(t)+"/. db:files")
+		virtual.Sleep(10 * time.Second)
+		got, _ := onMesh(t, m, "", "status", "db")
+		if !strings.Contains(got.out, "to try again: ganglion restart db/0") || strings.Contains(got.out, "is missing") {
+			t.Errorf("the status is\n%s", got.out)
+		}
+		expect(t, m, 0, "", "", "restart db/0")
+		findsRows(t, m)
+	})
+}
