@@ -166,7 +166,10 @@ func (h *history) follow(command string) (taken api.RecoverResponse, err error) 
 	h.manner.advised, h.manner.declines = words, true
 	taken, err = h.runAdvised(words)
 	h.manner = before
-	if current && refused(err) && !errors.Is(err, errNoAgent) && !h.findsNoBackup(words, err) {
+
+	// Advice accepts no risk for the user. acceptRisks has checked that a rollback can have this one.
+	asksAboutRisk := words[0] == "rollback" && len(kindsIn(err)) > 0
+	if current && refused(err) && !errors.Is(err, errNoAgent) && !h.findsNoBackup(words, err) && !asksAboutRisk {
 		h.t.Errorf("the advised command %s is refused: %v", command, err)
 	}
 
