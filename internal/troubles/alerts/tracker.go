@@ -110,7 +110,7 @@ func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult trou
 		history.activeTime = min(history.activeTime, hold)
 		dueByKey[alarm.Key] = history.activeTime == hold && !now.Before(history.notBefore)
 	}
-	for _, alarm := range alarmsToRaise(alarms, dueByKey) {
+	for _, alarm := range alarmsToRaise(alarms, dueByKey, alerts) {
 		alerts = raiseAlert(alerts, alarm, t.histories[alarm.Key].since)
 	}
 
@@ -129,11 +129,13 @@ func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult trou
 
 // alarmsToRaise selects the troubles that should have an alert now. A root cause and its effects begin seconds apart, but
 // belong in one message. So a root cause is raised early if one of its effects is due. A root cause that is only a warning
-// waits for that moment, even if it is due itself.
-func alarmsToRaise(alarms []troubles.Alarm, dueByKey map[string]bool) []troubles.Alarm {
+// waits for that moment, even if it is due itself. An effect that has its alert already shares no message, and so does not count.
+func alarmsToRaise(alarms []troubles.Alarm, dueByKey map[string]bool, raised []state.Alert) []troubles.Alarm {
 	hasDueEffect := map[string]bool{} // maps each root cause to whether a trouble that it caused is due for an alert
 	for _, a := range alarms {
-		hasDueEffect[a.Under] = hasDueEffect[a.Under] || dueByKey[a.Key]
+		if !isOpen(raised, a.Key) {
+			hasDueEffect[a.Under] = hasDueEffect[a.Under] || dueByKey[a.Key]
+		}
 	}
 	return slices.DeleteFunc(slices.Clone(alarms), func(a troubles.Alarm) bool {
 		effectDue, isCause := hasDueEffect[a.Key]

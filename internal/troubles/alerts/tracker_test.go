@@ -268,6 +268,22 @@ func TestAlertsForACauseAndItsEffectAreSentAsOneMessage(t *testing.T) {
 	}
 }
 
+// A repaired host stays cordoned for some seconds, and so becomes the cause of an outage that was sent long before.
+func TestNewCauseOfASentAlertWaitsForItsOwnDelay(t *testing.T) {
+	cause := troubles.Alarm{Trouble: troubles.Trouble{Key: "cordoned", Level: troubles.Warning}}
+	effect := troubles.Alarm{Trouble: troubles.Trouble{Key: "down", Level: troubles.Critical}, Under: cause.Key}
+	both := troubles.Alarms{List: []troubles.Alarm{cause, effect}}
+
+	s := newSender()
+	s.run(3*after, troubles.Alarms{List: []troubles.Alarm{{Trouble: effect.Trouble}}})
+	if s.run(after*3/4, both); s.heard("down") != "b" || s.heard("cordoned") != "" {
+		t.Errorf("with a short cause: got %+v", s.got)
+	}
+	if s.run(2*after, both); s.heard("cordoned") != "b" {
+		t.Errorf("with a lasting cause: got %+v", s.got)
+	}
+}
+
 // An alert ends only on evidence: a request that succeeds, or the word of the host that has seen the trouble.
 func TestUnknownStateDoesNotResolveAnAlert(t *testing.T) {
 	const key = "host-disk/h2"
