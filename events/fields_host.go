@@ -88,7 +88,7 @@ type HostPaused struct {
 	GapMS int64 `json:"gap_ms"` // length of the gap between two clock ticks
 }
 
-// HostCordoned: the host has taken itself out of service. It gets no new copies, and no traffic that others can serve.
+// HostCordoned: the host has taken itself out of service. It gets no new copies, and its traffic is diverted.
 type HostCordoned struct {
 	Cause string `json:"cause" show:"all"` // disk, disk-full, unreachable or rule
 }

@@ -28,7 +28,7 @@ func (f troubleFinder) findCordons() (out []finding) {
 		case c.Cause == topology.CordonReturning:
 			t.why, t.remedy = "A host that has been cordoned again and again stays out for longer.", &remedy{advice: "It returns by itself."}
 		default:
-			t.why = "It gets no new copies, and no traffic that others can serve."
+			t.why = "It gets no new copies, and its traffic is diverted."
 			f.addCopiesPinnedByData(&t, h)
 		}
 		out = append(out, t)
