@@ -211,10 +211,11 @@ func (s scenario) scaleTo(n int) {
 	s.await(fmt.Sprint(n, " copies answer"), func() bool { return len(s.serving()) == n && int(sum(s.placement())) == n })
 }
 
-// spread gives each host one copy, so that all sides begin a step alike.
+// spread gives each host one copy, so that all sides begin a step alike. Nomad scores only a random sample of the hosts
+// for each copy, so it may need many tries.
 func (s scenario) spread() {
 	for tries := 0; slices.Min(s.placement()) == 0; tries++ {
-		if tries == 3 {
+		if tries == 20 {
 			s.b.Fatalf("the hosts have %v copies, want one each", s.placement())
 		}
 		s.scaleTo(1)
