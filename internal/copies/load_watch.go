@@ -45,7 +45,7 @@ func (c *healthChecker) watchLoad(slowAfter func(check int) time.Duration) {
 			return
 		}
 		select {
-		case c.results <- probeResult{instanceCtx: instanceCtx, result: workload.Probed{Check: check, Slow: true}}:
+		case c.results <- probeResult{instanceCtx: instanceCtx, result: workload.Probed{Check: check, Slow: true, Took: limit}}:
 		case <-ctx.Done():
 		}
 	}

@@ -112,7 +112,7 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 		return
 	}
 	if result.Slow {
-		if c.passed {
+		if c.passed && result.Took >= c.quickest+slowAfter { // the probe's limit may date from before the first answer
 			c.recordSlowAnswer(now)
 		}
 		return

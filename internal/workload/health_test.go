@@ -190,7 +190,11 @@ func TestSlowExtraProbeMarksACopyBusyWithoutFailingItsCheck(t *testing.T) {
 		t.Errorf("a probe is slow after %v, and busy is %v", limit, h.isBusy())
 	}
 
-	h.recordProbeResult(epoch, Probed{Slow: true})
+	if h.recordProbeResult(epoch, Probed{Slow: true, Took: slowAfter}); h.isBusy() {
+		t.Error("a limit from before the check's first answer makes the copy busy")
+	}
+
+	h.recordProbeResult(epoch, Probed{Slow: true, Took: 500 * time.Millisecond})
 	if fails, _ := h.longestFailureStreak(); !h.isBusy() || fails > 0 || !h.isReady(epoch) || h.trafficDivertReason() != "" {
 		t.Errorf("after a slow probe: busy is %v, with %d failures", h.isBusy(), fails)
 	}

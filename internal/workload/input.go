@@ -69,7 +69,7 @@ type (
 		Late    bool // a probe that has timed out has passed after all; this is its second result
 		// Took is how long an HTTP probe needed to pass. It is zero for other probes, whose time says nothing about the load.
 		Took time.Duration
-		// Slow marks an extra probe that got no answer within Supervisor.SlowAfter. It has no outcome.
+		// Slow marks an extra probe that got no answer within Took, a result of Supervisor.SlowAfter. It has no outcome.
 		Slow bool
 	}
 	// PortsProbed reports the result of a ProbePorts action.
