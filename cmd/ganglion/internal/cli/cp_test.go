@@ -69,6 +69,16 @@ func TestCpReachesEveryKindOfCopy(t *testing.T) {
 	})
 }
 
+// stopAndLoseData fills the volumes of the app db, stops it, and deletes the directory of its copy.
+func stopAndLoseData(t *testing.T, m *virtual.Mesh) {
+	t.Helper()
+	fillVolumes(t, m)
+	expect(t, m, 0, "stopped", "", "stop db")
+	if err := os.RemoveAll(m.Host("h1").CopyDir("db/0")); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestCpCanRefillACopyWhoseDataIsMissing(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
@@ -77,11 +87,7 @@ func TestCpCanRefillACopyWhoseDataIsMissing(t *testing.T) {
 		seed := seedDir(t)
 		lose := func() {
 			t.Helper()
-			fillVolumes(t, m)
-			expect(t, m, 0, "stopped", "", "stop db")
-			if err := os.RemoveAll(m.Host("h1").CopyDir("db/0")); err != nil {
-				t.Fatal(err)
-			}
+			stopAndLoseData(t, m)
 			expect(t, m, 1, "ganglion cp BACKUP/. db/0:files", "", "start db")
 			expect(t, m, 0, "stopped", "", "stop db")
 		}
@@ -110,11 +116,7 @@ func TestStatusAdvisesARestartOnceMissingFilesAreBack(t *testing.T) {
 		m.Form()
 		m.Apply(filesApp("/srv/a"))
 		m.AwaitReady(time.Minute, "db", 1)
-		fillVolumes(t, m)
-		expect(t, m, 0, "stopped", "", "stop db")
-		if err := os.RemoveAll(m.Host("h1").CopyDir("db/0")); err != nil {
-			t.Fatal(err)
-		}
+		stopAndLoseData(t, m)
 		expect(t, m, 1, "its data is missing", "", "start db")
 
 		expect(t, m, 0, "", "", "cp "+seedDir(t)+"/. db:files")
